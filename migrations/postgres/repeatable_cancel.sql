@@ -131,7 +131,7 @@ end
 $outboxd_body$;
 
 -- Publishes a message that supersedes the earlier ones with its topic and replace key, and returns its ID. The key defaults to
--- the replace key. host/store/src/memory/cancel.rs explains the rules.
+-- the replace key. tests/fakes/src/memory/cancel.rs explains the rules.
 create or replace function {replace}(
     topic text,
     replace_key text,

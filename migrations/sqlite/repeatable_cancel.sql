@@ -95,7 +95,7 @@ end;
 drop trigger if exists {replace_trigger};
 
 -- Publishes a message that supersedes the earlier ones with its topic and replace key. The key defaults to the replace key.
--- host/store/src/memory/cancel.rs explains the rules.
+-- tests/fakes/src/memory/cancel.rs explains the rules.
 create trigger {replace_trigger} after insert on {replace_unqualified}
 begin
     delete from {replace_unqualified};

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use outboxd::admin::{Admin, Prefix, router};
-use outboxd_store::{MemoryStore, TopicStats};
+use outboxd_admin::{Admin, Prefix, router};
+use outboxd_fakes::MemoryStore;
+use outboxd_store::TopicStats;
 use tower::ServiceExt as _;
 
 use crate::router::{TestResponse, admin, send};

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use outboxd::bulk::{self, Change};
-use outboxd::operator::act::{Action, Plan};
+use outboxd_admin::operations::act::{Action, Plan};
+use outboxd_admin::operations::bulk::{self, Change};
 use outboxd_core::{MessageId, State};
-use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _, Selection};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::{MessageFilter, OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
 use crate::router::{admin, get, post_json, send, submit};
@@ -58,7 +59,7 @@ async fn repeating_a_limited_redrive_reaches_the_dead_letters_behind_those_that_
     let ids =
         [dead(&store, "orders").await, dead(&store, "orders").await, dead(&store, "orders").await];
     let terms = [("reason", "discarded")].into_iter().collect();
-    let plan = Plan::of_terms(Action::Redrive, &terms, 0).expect("a valid filter");
+    let plan = Plan::matching(Action::Redrive, &terms, 0, &[]).expect("a valid filter");
 
     let first = plan.select(&store, 2).await.expect("in memory");
     let redriven = Selection::Ids(first.ids.clone());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::body::Body;
 use axum::http::Request;
-use outboxd::admin::Admin;
+use outboxd_admin::Admin;
 use outboxd_core::{Reason, Transition};
 use outboxd_store::{OutboxAdmin as _, Selection};
 use serde_json::{Value, json};

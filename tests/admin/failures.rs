@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Request;
-use outboxd::admin::Admin;
-use outboxd::metrics::{Metered, Recent};
+use outboxd_admin::Admin;
 use outboxd_core::{AttemptRecord, Clues, Lane, Order, Reason, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, Period, Tally};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::metrics::{Metered, Recent};
+use outboxd_store::{Period, Tally};
 use serde_json::json;
 
 use crate::router::{admin, get, post_json, send, submit};

@@ -4,14 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::admin::Admin;
-use outboxd::handler::{Handlers, Route};
+use outboxd_admin::Admin;
+use outboxd_base::plugins::Route;
 use outboxd_core::{
     AttemptRecord, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing, Settlement,
     Subscription, TenantSource, TopicPattern, Transition,
 };
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::{MessageFilter, OutboxAdmin as _};
 use serde_json::{Value, json};
 
 use crate::router::{admin, post_json};
@@ -19,14 +20,14 @@ use crate::router::{admin, post_json};
 pub const ORDERS: &str = "orders.created";
 pub const TO_ENDPOINTS: &str = "hooks/@endpoints";
 
-struct Plugins;
+struct FakePlugins;
 
-impl Handlers for Plugins {
+impl outboxd_fakes::Routes for FakePlugins {
     fn route(&self, _: &str) -> Option<Route> {
         None
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         4
     }
 
@@ -37,6 +38,7 @@ impl Handlers for Plugins {
             topics: vec![subscription.copies(name)],
             subscriptions: vec![subscription.clone()],
             tenant: (name == "hooks").then(|| TenantSource::Header("tenant".into())),
+            event_types: None,
         };
         let owner = Routing {
             plugin: "mailer".into(),
@@ -71,7 +73,7 @@ impl FanOutFixture {
     pub fn new() -> FanOutFixture {
         let store = Arc::new(MemoryStore::default());
         let mut admin = admin(store.clone(), vec![], vec![]);
-        admin.handlers = Arc::new(Plugins);
+        admin.handlers = outboxd_fakes::plugins(Arc::new(FakePlugins));
         FanOutFixture { store, admin }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, Draft, MessageId};
+use outboxd_fakes::MemoryStore;
 use outboxd_store::*;
 use uuid::Uuid;
 
@@ -44,9 +45,7 @@ forward! {
         payloads(ids: &[MessageId]) -> BTreeMap<MessageId, Vec<u8>>;
         dedup_keys(ids: &[MessageId]) -> Vec<String>;
         captured(ids: &[MessageId]) -> Vec<MessageId>;
-        histories(ids: &[MessageId]) -> BTreeMap<MessageId, Vec<EntryDetails>>;
-        scan_recipients(search: &Search, recipients: &RecipientSearch, window: u32, limit: u32) -> Scanned;
-        scan_failed_recipients(search: &Search, recipients: &RecipientSearch, window: u32, limit: u32) -> (Scanned, Vec<Listed>);
+        histories(ids: &[MessageId]) -> BTreeMap<MessageId, Vec<HistoryEntry>>;
         copies(originals: &[MessageId], among: RangeInclusive<Uuid>, window: u32) -> Vec<MessageId>;
         repair(id: MessageId, payload: &str) -> Changed;
         finished(state: Finished, ages: RangeInclusive<Duration>, after: Option<&FinishedMessage>, limit: u32) -> Vec<FinishedMessage>;

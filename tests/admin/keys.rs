@@ -7,9 +7,10 @@ use axum::http::StatusCode;
 use outboxd_core::{
     KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::delivery::DeliveryStore as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
+use outboxd_store::{OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
 use crate::router::{admin, get, post_json, submit};

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
-use outboxd::admin::{Admin, router};
-use outboxd::metrics::{Metered, Recent};
-use outboxd::plugin::{CanaryInfo, LimitsInfo, PluginInfo};
+use outboxd_admin::{Admin, router};
 use outboxd_core::{AttemptRecord, Clues, Lane, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{
-    MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxError, Store, StoreOptions,
-};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_plugin::{CanaryInfo, LimitsInfo, PluginInfo};
+use outboxd_relay::metrics::{Metered, Recent};
+use outboxd_store::{OutboxAdmin as _, OutboxError, Store, StoreOptions};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::repository;
 use outboxd_test_support::stage::Stage;

@@ -8,19 +8,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::http::StatusCode;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use outboxd::bulk::{self, Change, Done};
-use outboxd::metrics::{Gauges, Recent, watch_until};
+use outboxd_admin::operations::bulk::{self, Change, Done};
 use outboxd_core::Reason;
-use outboxd_store::{
-    MemoryMessage, MemoryStore, OutboxAdmin, OutboxError, OutboxRecords, Period, Selection, Tally,
-};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::metrics::{Gauges, Recent, watch_until};
+use outboxd_store::{OutboxAdmin, OutboxError, OutboxRecords, Period, Selection, Tally};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::intercepted::{Intercepted, Interceptor};
 use crate::overview::OneParked;
-use crate::router::{NoHandlers, admin, get, post_json, submit};
+use crate::router::{admin, get, post_json, submit};
 
 const ALL: Selection = Selection::Matching { topic: None, reason: None };
 
@@ -63,11 +62,9 @@ impl FaultyStore {
 #[async_trait]
 impl Interceptor for Faults {
     async fn before(&self, operation: &str) -> Result<(), OutboxError> {
-        const FAILING: [&str; 18] = [
+        const FAILING: [&str; 16] = [
             "scan",
             "scan_failures",
-            "scan_recipients",
-            "scan_failed_recipients",
             "list",
             "show",
             "bounded_stats",
@@ -190,7 +187,7 @@ async fn a_redrive_ends_even_if_every_message_dies_again() {
 #[tokio::test(start_paused = true)]
 async fn the_ui_says_that_the_database_is_unavailable_and_how_old_the_counts_are() {
     let mut admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
-    admin.handlers = Arc::new(OneParked);
+    admin.handlers = outboxd_fakes::plugins(Arc::new(OneParked));
     assert!(!get(&admin, "/").await.text.contains("database is unavailable"));
     assert_eq!(get(&admin, "/readyz").await.status, StatusCode::OK);
 
@@ -208,12 +205,12 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
     store.put();
     let mut admin = admin(store.clone(), vec![], vec![]);
     admin.snapshot = Arc::default();
-    admin.handlers = Arc::new(OneParked);
+    admin.handlers = outboxd_fakes::plugins(Arc::new(OneParked));
     let end = CancellationToken::new();
     let watching = tokio::spawn(watch_until(
         store.clone(),
         Arc::new(MemoryStore::default()),
-        Arc::new(NoHandlers),
+        outboxd_fakes::plugins(Arc::new(outboxd_fakes::NoPlugins)),
         admin.snapshot.clone(),
         Gauges::Own,
         end.clone().into(),
@@ -261,7 +258,7 @@ async fn late_messages_are_measured_though_counting_fails() {
     let watching = tokio::spawn(watch_until(
         away,
         outbox,
-        Arc::new(NoHandlers),
+        outboxd_fakes::plugins(Arc::new(outboxd_fakes::NoPlugins)),
         Arc::default(),
         Gauges::Own,
         end.clone().into(),

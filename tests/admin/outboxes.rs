@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use outboxd::admin::{Admin, FleetAdmin, Outbox, Outboxes, fleet_router};
+use outboxd_admin::{Admin, FleetAdmin, Outbox, Outboxes, fleet_router};
 use outboxd_core::{AttemptRecord, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxError};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::{OutboxAdmin as _, OutboxError};
 use serde_json::{Value, json};
 
 use crate::outage::FaultyStore;
@@ -20,7 +21,7 @@ const MARKUP: &str = r#"<script href="/x">"#;
 fn fleet() -> FleetAdmin {
     let Admin { token, read_only_token, metrics, plugins, brokers, .. } =
         admin(Arc::new(MemoryStore::default()), vec![], vec![]);
-    let handlers = Arc::new(OneParked);
+    let handlers = outboxd_fakes::plugins(Arc::new(OneParked));
     let outboxes = Outboxes::default();
     FleetAdmin {
         token,

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd::handler::{CallControl, Handled, Handler, Handlers, Route};
-use outboxd::metrics::Snapshot;
-use outboxd::plugin::PluginInfo;
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, Order, Outcome};
-use outboxd_store::{Listening, MemoryStore, SnapshotHolder, TopicStats};
+use outboxd_fakes::MemoryStore;
+use outboxd_plugin::PluginInfo;
+use outboxd_relay::metrics::Snapshot;
+use outboxd_store::{Listening, SnapshotHolder, TopicStats};
 use serde_json::Value;
 
 use crate::router::{admin, get};
@@ -16,7 +18,7 @@ use crate::router::{admin, get};
 /// Handles every topic but `unrouted`; `parked` is parked.
 pub struct OneParked;
 
-impl Handlers for OneParked {
+impl outboxd_fakes::Routes for OneParked {
     fn route(&self, topic: &str) -> Option<Route> {
         let admission = match topic {
             "unrouted" => return None,
@@ -33,17 +35,11 @@ impl Handlers for OneParked {
             plugin: topic.into(),
             handler,
             policy,
-            concurrency: 1,
-            batch: None,
+            limits: outboxd_fakes::unpaced(1),
             order,
             spacing,
-            rate: None,
             admission,
         })
-    }
-
-    fn plugins(&self) -> usize {
-        1
     }
 }
 
@@ -51,8 +47,12 @@ struct Succeeds;
 
 #[async_trait]
 impl Handler for Succeeds {
-    async fn handle(&self, _: &Arc<Claim>, _: CallControl) -> Handled {
-        Handled::new(Outcome::Success)
+    async fn attempt(&self, _: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -69,7 +69,7 @@ async fn topics_that_need_an_operator_come_first() {
         TopicStats { oldest_due_ms: Some(4_000), ..topic("parked") },
     ];
     let mut admin = admin(Arc::new(MemoryStore::default()), topics, vec![]);
-    admin.handlers = Arc::new(OneParked);
+    admin.handlers = outboxd_fakes::plugins(Arc::new(OneParked));
 
     let page = get(&admin, "/").await.text;
     let shown = scraper::Html::parse_document(&page);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use outboxd_core::Transition::Delivered;
 use outboxd_core::{MessageId, Reason};
-use outboxd_store::{MemoryMessage, OutboxAdmin as _, Selection};
+use outboxd_fakes::MemoryMessage;
+use outboxd_store::{OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
 use crate::fan_out::{FanOutFixture, ORDERS, TO_ENDPOINTS, dead, message};

@@ -6,25 +6,11 @@ use arc_swap::ArcSwap;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response, StatusCode};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use outboxd::admin::{Admin, RelayInfo, router};
-use outboxd::handler::{Handlers, Route};
-use outboxd::metrics::{Recent, Snapshot};
-use outboxd::plugin::PluginInfo;
+use outboxd_admin::{Admin, RelayInfo, router};
+use outboxd_plugin::PluginInfo;
+use outboxd_relay::metrics::{Recent, Snapshot};
 use outboxd_store::{OutboxAdmin, TopicStats};
 use tower::ServiceExt as _;
-
-/// No plugin at all: every topic is unrouted.
-pub struct NoHandlers;
-
-impl Handlers for NoHandlers {
-    fn route(&self, _: &str) -> Option<Route> {
-        None
-    }
-
-    fn plugins(&self) -> usize {
-        0
-    }
-}
 
 pub struct TestResponse {
     pub status: StatusCode,
@@ -85,7 +71,7 @@ pub fn admin(
         })),
         recent: Arc::new(Recent::default()),
         store,
-        handlers: Arc::new(NoHandlers),
+        handlers: outboxd_fakes::plugins(Arc::new(outboxd_fakes::NoPlugins)),
         plugins: Arc::new(move || plugins.clone()),
         brokers: Default::default(),
     }

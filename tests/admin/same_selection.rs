@@ -3,8 +3,8 @@
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
 
-use outboxd::admin::Admin;
-use outboxd::times::now_ms;
+use outboxd_admin::Admin;
+use outboxd_base::times::now_ms;
 use outboxd_store::{Store, StoreOptions};
 use serde_json::{Value, json};
 use sqlx::{Connection as _, SqliteConnection};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use outboxd_core::MessageId;
-use outboxd_store::{MemoryMessage, MemoryStore};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
 use serde_json::json;
 
 use crate::router::{admin, get, post_json};

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
-use outboxd::admin::Admin;
+use outboxd_admin::Admin;
 use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::OutboxAdmin as _;
 use serde_json::{Value, json};
 
 use crate::router::{TestResponse, admin, get, post_json, send, submit};

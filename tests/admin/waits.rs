@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::handler::{Handlers, Route};
+use outboxd_base::plugins::Route;
 use outboxd_core::{
     KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
 };
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::{OutboxAdmin as _, Selection};
 
 use crate::overview::OneParked;
 use crate::router::{admin, get};
@@ -18,13 +19,9 @@ const ORDERED: Order = Order::ByKey { on_dead: OnDead::Block };
 
 struct Ordered;
 
-impl Handlers for Ordered {
+impl outboxd_fakes::Routes for Ordered {
     fn route(&self, topic: &str) -> Option<Route> {
         Some(Route { order: ORDERED, ..OneParked.route(topic)? })
-    }
-
-    fn plugins(&self) -> usize {
-        1
     }
 }
 
@@ -49,7 +46,7 @@ async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, 
 
 async fn waits(store: &Arc<MemoryStore>, id: MessageId) -> String {
     let mut admin = admin(store.clone(), store.stats().await.unwrap(), vec![]);
-    admin.handlers = Arc::new(Ordered);
+    admin.handlers = outboxd_fakes::plugins(Arc::new(Ordered));
     get(&admin, &format!("/messages/{id}")).await.texts("#live-waits").concat()
 }
 

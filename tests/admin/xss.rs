@@ -5,10 +5,10 @@ use std::any::Any;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd::admin::Admin;
-use outboxd::plugin::PluginInfo;
+use outboxd_admin::Admin;
 use outboxd_core::MessageId;
-use outboxd_store::MemoryStore;
+use outboxd_fakes::MemoryStore;
+use outboxd_plugin::PluginInfo;
 use outboxd_store::{
     HistoryEntry, Intervention, KeySummary, Listed, MessageDetail, MessageStatus, MessageSummary,
     OutboxError, Scanned, Tallies, Tally, TopicStats,
@@ -108,6 +108,7 @@ impl HostileStore {
             unanswered: false,
             trace_id: Some(self.at("header value")),
             digest: Some(self.at("plugin name")),
+            ..HistoryEntry::default()
         };
         MessageDetail {
             summary: self.summary(),
@@ -148,8 +149,8 @@ impl Interceptor for HostileStore {
         let listed =
             Listed { summary: self.summary(), last: None, payload_start: self.at("payload") };
         Some(match operation {
-            "scan" | "scan_recipients" => Box::new(scanned),
-            "scan_failures" | "scan_failed_recipients" => Box::new((scanned, vec![listed])),
+            "scan" => Box::new(scanned),
+            "scan_failures" => Box::new((scanned, vec![listed])),
             "listed" => Box::new(vec![listed]),
             "list" => Box::new(vec![self.summary()]),
             "show" => Box::new(Some(self.detail())),

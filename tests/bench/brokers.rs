@@ -8,8 +8,8 @@ pub mod servers;
 use std::sync::Arc;
 use std::time::Instant;
 
-use outboxd::brokers::{BrokerOptions, Brokers, Outgoing, Protocol, Route, connect};
-use outboxd::plugin::{PluginHost, PluginOptions, SandboxOptions};
+use outboxd_brokers::{BrokerOptions, Brokers, Outgoing, Protocol, Route, connect};
+use outboxd_plugin::{PluginHost, PluginOptions, SandboxOptions};
 use outboxd_store::OnDelivered;
 use servers::TestBroker;
 use tokio::task::JoinSet;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outboxd::handler::{CallControl, Handled, Handler};
-use outboxd::plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Outcome, Payload, RetryPolicy};
+use outboxd_plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions};
 use outboxd_test_support::{guests, tools};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -129,7 +130,7 @@ async fn sequential_micros(handler: &Arc<dyn Handler>, during: Duration) -> f64 
 }
 
 async fn call(handler: &Arc<dyn Handler>, claim: &Arc<Claim>) {
-    let handled = handler.handle(claim, CallControl::default()).await;
+    let handled = handler.attempt(claim, &Default::default(), CallControl::default()).await;
     assert_eq!(handled.outcome, Outcome::Success);
 }
 
@@ -138,13 +139,17 @@ struct Native;
 
 #[async_trait]
 impl Handler for Native {
-    async fn handle(&self, claim: &Arc<Claim>, _call: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _call: CallControl) -> CallResult {
         let order: serde_json::Value =
             serde_json::from_slice(claim.message.payload.as_bytes()).expect("JSON");
         assert_eq!(order["do"], "succeed");
         // Without the yield, sixteen callers would run one after the other.
         tokio::task::yield_now().await;
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use outboxd::plugin::{PluginHost, Pooling};
+use outboxd_plugin::{PluginHost, Pooling};
 use outboxd_store::OnDelivered;
 
 use crate::report::Report;

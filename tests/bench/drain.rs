@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd::handler::{Handlers, adapt};
-use outboxd::metrics::Metered;
-use outboxd::relay::{Dispatcher, RelayOptions};
+use outboxd_base::plugins::Plugins;
 use outboxd_core::Jitter;
+use outboxd_relay::delivery::{Dispatcher, RelayOptions};
+use outboxd_relay::metrics::Metered;
 use outboxd_store::{OnDelivered, SqliteSynchronous};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -26,16 +26,25 @@ pub struct Relays {
     tasks: JoinSet<()>,
 }
 
+/// Fixed settings, so that a measurement doesn't include the time that a relay takes to adapt.
+pub fn options() -> RelayOptions {
+    RelayOptions {
+        concurrency: outboxd_relay::delivery::Concurrency::Fixed(64),
+        round_interval: Duration::from_millis(10),
+        ..RelayOptions::default()
+    }
+}
+
 impl Relays {
     /// Starts relays, each with connections of its own and with the metrics that `outboxd run`
     /// adds.
-    pub async fn start(outbox: &Outbox, handlers: Arc<dyn Handlers>, relays: usize) -> Relays {
-        Relays::start_with(outbox, handlers, relays, RelayOptions::default()).await
+    pub async fn start(outbox: &Outbox, handlers: Arc<dyn Plugins>, relays: usize) -> Relays {
+        Relays::start_with(outbox, handlers, relays, options()).await
     }
 
     pub async fn start_with(
         outbox: &Outbox,
-        handlers: Arc<dyn Handlers>,
+        handlers: Arc<dyn Plugins>,
         relays: usize,
         options: RelayOptions,
     ) -> Relays {
@@ -47,12 +56,7 @@ impl Relays {
                 Arc::new(Metered::new(outbox.store().await.outbox.clone(), Arc::default()));
             let store = ObservedStore::new(metered, stats.clone());
             let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
-            let relay = Dispatcher::new(
-                adapt(handlers.clone()),
-                options.settings(options.calls_max()),
-                draw_jitter,
-            )
-            .relay(store, None);
+            let relay = Dispatcher::new(handlers.clone(), options, draw_jitter).relay(store, None);
             let stop = stop.clone();
             tasks.spawn(async move {
                 relay.run(stop).await;
@@ -99,7 +103,7 @@ impl DrainResult {
 /// Runs relays from their start until the last message is delivered and settled.
 pub async fn drain(
     outbox: &Outbox,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     messages: u64,
     relays: usize,
 ) -> DrainResult {
@@ -130,7 +134,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         deleted.push(drain(&outbox, component.handlers(), messages, 1).await);
         let outbox = stage.postgres(OnDelivered::Delete).await;
         outbox.fill(messages, 1).await;
-        native.push(drain(&outbox, Arc::new(Native), messages, 1).await);
+        native.push(drain(&outbox, outboxd_fakes::plugins(Arc::new(Native)), messages, 1).await);
         let outbox = stage.postgres(OnDelivered::Keep).await;
         outbox.fill(messages, 1).await;
         kept.push(drain(&outbox, component.handlers(), messages, 1).await);

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::extract::State;
 use axum::routing::post;
-use outboxd::plugin::{Ceiling, PluginHost, PluginOptions};
-use outboxd::relay::RelayOptions;
+use outboxd_plugin::{Ceiling, PluginHost, PluginOptions};
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::OnDelivered;
 use sqlx::AssertSqlSafe;
 use tempfile::TempDir;
@@ -95,7 +95,10 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
     let outbox = with_endpoints(stage, ACTIVE, &url).await;
     let (host, _folder) = start_plugin().await;
     // The plugin's 64 slots, and 16 for fan-out.
-    let options = RelayOptions { concurrency: 80, ..RelayOptions::default() };
+    let options = RelayOptions {
+        concurrency: outboxd_relay::delivery::Concurrency::Fixed(80),
+        ..crate::drain::options()
+    };
     let relays = Relays::start_with(&outbox, host.handlers(), 1, options).await;
     let rate = async |time: Duration| {
         let started = Instant::now();

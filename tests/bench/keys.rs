@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use outboxd::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Plugins, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, OnDead, Order, Outcome, Reason};
 use outboxd_store::OnDelivered;
 use tokio::runtime::Handle;
@@ -20,27 +21,32 @@ const MANY_SLOTS: usize = 64;
 const IN_ORDER: Order = Order::ByKey { on_dead: OnDead::Block };
 const TWO_AT_ONCE: Order = Order::Limited { per_key: 2 };
 
-/// Handlers whose topics all have this order. With `hung_until`, the calls of the keys `k0` to `k9`
+/// Plugins whose topics all have this order. With `hung_until`, the calls of the keys `k0` to `k9`
 /// hang until that token is cancelled.
 struct Ordered {
-    inner: Arc<dyn Handlers>,
+    inner: Arc<dyn Plugins>,
     order: Order,
     concurrency: usize,
     hung_until: Option<CancellationToken>,
 }
 
-impl Handlers for Ordered {
+impl outboxd_fakes::Routes for Ordered {
     fn route(&self, topic: &str) -> Option<Route> {
         let route = self.inner.route(topic)?;
         let handler: Arc<dyn Handler> = match &self.hung_until {
             None => route.handler,
             Some(until) => Arc::new(HungHandler { inner: route.handler, until: until.clone() }),
         };
-        Some(Route { handler, order: self.order, concurrency: self.concurrency, ..route })
+        Some(Route {
+            handler,
+            order: self.order,
+            limits: outboxd_fakes::unpaced(self.concurrency),
+            ..route
+        })
     }
 
-    fn plugins(&self) -> usize {
-        self.inner.plugins()
+    fn count(&self) -> usize {
+        self.inner.count()
     }
 }
 
@@ -51,15 +57,20 @@ struct HungHandler {
 
 #[async_trait]
 impl Handler for HungHandler {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         // The names with two characters are `k0` to `k9`.
         if claim.message.key.as_ref().is_some_and(|key| key.len() == 2) {
             self.until.cancelled().await;
             let reason = Reason::Interrupted;
             let error = "stopped".into();
-            return Handled::new(Outcome::Fault { reason, error, blame: Blame::Host });
+            return CallResult::new(Outcome::Fault { reason, error, blame: Blame::Host });
         }
-        self.inner.handle(claim, call).await
+        self.inner.attempt(claim, previous, call).await
     }
 
     fn threads(&self) -> Option<Handle> {
@@ -71,8 +82,13 @@ impl Handler for HungHandler {
 /// for blocked keys while the others are delivered.
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, held: u64) {
     let component = Component::load().await;
-    let handlers = |order, concurrency, hung_until| -> Arc<dyn Handlers> {
-        Arc::new(Ordered { inner: component.handlers(), order, concurrency, hung_until })
+    let handlers = |order, concurrency, hung_until| -> Arc<dyn Plugins> {
+        outboxd_fakes::plugins(Arc::new(Ordered {
+            inner: component.handlers(),
+            order,
+            concurrency,
+            hung_until,
+        }))
     };
     for (name, order, hold_reason) in [
         ("in order", IN_ORDER, HoldReason::Blocked),
@@ -135,7 +151,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 /// Messages a second until `messages` are delivered; then the hung calls are released.
 async fn rate_beside(
     outbox: &Outbox,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     messages: u64,
     hung: CancellationToken,
 ) -> f64 {
@@ -152,7 +168,7 @@ async fn rate_beside(
 /// blocked or paused keys.
 async fn claims_p99(
     stage: &Stage,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     messages: u64,
     held: u64,
     hold_reason: HoldReason,

@@ -47,7 +47,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
     ] {
         let outbox = stage.postgres(OnDelivered::Delete).await;
         let recorder = ArrivalRecorder::new(component.handlers());
-        let relays = Relays::start(&outbox, Arc::new(recorder.clone()), 1).await;
+        let relays =
+            Relays::start(&outbox, outboxd_fakes::plugins(Arc::new(recorder.clone())), 1).await;
         let started = Instant::now();
         let published = publish_paced(&outbox, &pace, Duration::from_secs(seconds)).await;
         let rate = published.len() as f64 / started.elapsed().as_secs_f64();

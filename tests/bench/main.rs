@@ -123,8 +123,8 @@ fn main() {
 
 async fn measure(args: &Args) -> Report {
     // `outboxd run` counts too, so the cost of counting is part of every number.
-    let metrics = outboxd::metrics::install().expect("nothing else counts here");
-    tokio::spawn(outboxd::metrics::upkeep_until(metrics.clone(), CancellationToken::new()));
+    let metrics = outboxd_relay::metrics::install().expect("nothing else counts here");
+    tokio::spawn(outboxd_relay::metrics::upkeep_until(metrics.clone(), CancellationToken::new()));
     // The server starts only if a part needs it.
     let stage = LazyCell::new(Stage::start);
     let mut report = Report::default();

@@ -29,7 +29,8 @@ pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds:
     for _ in 0..rounds {
         raw.push(raw_loop(&filled(&server, OnDelivered::Delete, messages).await, messages).await);
         let outbox = filled(&server, OnDelivered::Delete, messages).await;
-        native.push(drain(&outbox, Arc::new(Native), messages, 1).await.rate);
+        native
+            .push(drain(&outbox, outboxd_fakes::plugins(Arc::new(Native)), messages, 1).await.rate);
         for (rates, on_delivered) in
             [(&mut deleted, OnDelivered::Delete), (&mut kept, OnDelivered::Keep)]
         {
@@ -117,7 +118,8 @@ async fn idle(
     };
     let [_, by_itself] = shares().await;
     let recorder = ArrivalRecorder::new(component.handlers());
-    let relays = Relays::start(&outbox, Arc::new(recorder.clone()), 1).await;
+    let relays =
+        Relays::start(&outbox, outboxd_fakes::plugins(Arc::new(recorder.clone())), 1).await;
     relays.stats.wait_for_delivered(100).await;
     let [own, of_server] = shares().await;
     report.add_with_target(format!("{name} idle relay: here"), own, "% of a core", "at most 1");

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
+use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement, Transition};
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
@@ -107,7 +107,11 @@ impl DeliveryStore for ObservedStore {
         Ok(claimed)
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.inner.renew(held, lease).await
     }
 

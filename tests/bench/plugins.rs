@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use async_trait::async_trait;
-use outboxd::handler::{CallControl, Handled, Handler, Handlers, Route};
-use outboxd::plugin::{PluginHost, PluginOptions};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Plugins, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, MessageId, Order, Outcome, RetryPolicy};
+use outboxd_plugin::{PluginHost, PluginOptions};
 use outboxd_test_support::guests;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -42,7 +43,7 @@ impl Component {
         Component { host, _folder: folder }
     }
 
-    pub fn handlers(&self) -> Arc<dyn Handlers> {
+    pub fn handlers(&self) -> Arc<dyn Plugins> {
         self.host.handlers()
     }
 }
@@ -58,55 +59,53 @@ pub fn install(folder: &std::path::Path) {
 /// A handler in the host's own code that succeeds at once: the baseline without a sandbox.
 pub struct Native;
 
-impl Handlers for Native {
+impl outboxd_fakes::Routes for Native {
     fn route(&self, _topic: &str) -> Option<Route> {
         Some(Route {
             plugin: "native".into(),
             handler: Arc::new(Native),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: CONCURRENCY,
-            batch: None,
+            limits: outboxd_fakes::unpaced(CONCURRENCY),
             order: Order::None,
             spacing: std::time::Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         })
-    }
-
-    fn plugins(&self) -> usize {
-        1
     }
 }
 
 #[async_trait]
 impl Handler for Native {
-    async fn handle(&self, _claim: &Arc<Claim>, _call: CallControl) -> Handled {
-        Handled::new(Outcome::Success)
+    async fn attempt(&self, _claim: &Arc<Claim>, _: &Previous, _call: CallControl) -> CallResult {
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
-/// Handlers that record the time at which a message reaches them.
+/// Plugins that record the time at which a message reaches them.
 #[derive(Clone)]
 pub struct ArrivalRecorder {
-    inner: Arc<dyn Handlers>,
+    inner: Arc<dyn Plugins>,
     pub arrivals: Arc<Mutex<HashMap<MessageId, Instant>>>,
 }
 
 impl ArrivalRecorder {
-    pub fn new(inner: Arc<dyn Handlers>) -> ArrivalRecorder {
+    pub fn new(inner: Arc<dyn Plugins>) -> ArrivalRecorder {
         ArrivalRecorder { inner, arrivals: Arc::default() }
     }
 }
 
-impl Handlers for ArrivalRecorder {
+impl outboxd_fakes::Routes for ArrivalRecorder {
     fn route(&self, topic: &str) -> Option<Route> {
         let route = self.inner.route(topic)?;
         let handler = RecordingHandler { inner: route.handler, arrivals: self.arrivals.clone() };
         Some(Route { handler: Arc::new(handler), ..route })
     }
 
-    fn plugins(&self) -> usize {
-        self.inner.plugins()
+    fn count(&self) -> usize {
+        self.inner.count()
     }
 }
 
@@ -117,10 +116,15 @@ struct RecordingHandler {
 
 #[async_trait]
 impl Handler for RecordingHandler {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let now = Instant::now();
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).insert(claim.message.id, now);
-        self.inner.handle(claim, call).await
+        self.inner.attempt(claim, previous, call).await
     }
 
     fn threads(&self) -> Option<Handle> {

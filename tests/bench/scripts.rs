@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use outboxd::plugin::{Ceiling, Manifest, OnePlugin, SandboxOptions, read_one};
 use outboxd_core::RetryPolicy;
+use outboxd_plugin::{Ceiling, Manifest, OnePlugin, SandboxOptions, read_one};
 
 use crate::calls::{cli, concurrent_cost, handlers, run};
 use crate::cpu::micros;

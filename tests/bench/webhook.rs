@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use metrics_exporter_prometheus::PrometheusHandle;
-use outboxd::plugin::{Ceiling, PluginHost, PluginOptions, SandboxOptions};
+use outboxd_plugin::{Ceiling, PluginHost, PluginOptions, SandboxOptions};
 use outboxd_store::OnDelivered;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
@@ -59,7 +59,8 @@ pub async fn measure(
         let before = guest_seconds(metrics);
         let reused = relay(&filled().await, &target, messages, "").await;
         let guest_cpu = (guest_seconds(metrics) - before) * 1e6 / messages as f64;
-        let native = drain(&filled().await, Arc::new(Native), messages, 1).await;
+        let native =
+            drain(&filled().await, outboxd_fakes::plugins(Arc::new(Native)), messages, 1).await;
         all.push(Round { bare, fresh, wide, reused, native, guest_cpu });
         if with_peer {
             let peer = peers::drain(

@@ -1,7 +1,7 @@
 //! The checks of a message before it is sent.
 
-use outboxd::brokers::Protocol::{Amqp, Kafka, Nats, Redis, Smtp};
-use outboxd::brokers::{Outgoing, SendError};
+use outboxd_brokers::Protocol::{Amqp, Kafka, Nats, Redis, Smtp};
+use outboxd_brokers::{BrokerError, Outgoing};
 
 fn message(destination: &str, headers: &[(&str, &str)]) -> Outgoing {
     let headers =
@@ -30,7 +30,7 @@ fn a_message_that_its_protocol_cannot_carry_is_refused() {
         (Nats, Outgoing { id: String::new(), ..message("a", &[]) }),
     ] {
         assert!(
-            matches!(message.check(protocol), Err(SendError::Refused(_))),
+            matches!(message.check(protocol), Err(BrokerError::Refused(_))),
             "{protocol:?}: {message:?}"
         );
     }

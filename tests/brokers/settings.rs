@@ -1,6 +1,6 @@
 //! `[brokers]` of outboxd.toml. Nothing connects here.
 
-use outboxd::brokers::BrokerOptions;
+use outboxd_brokers::BrokerOptions;
 use secrecy::ExposeSecret as _;
 
 use crate::broker_stage::BrokerStage as _;

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use outboxd::plugin::egress::TcpPeer;
-use outboxd::plugin::{
-    Ceiling, Content, Invoked, Manifest, OnePlugin, PluginHost, PluginOptions, SandboxOptions,
-    Secrets,
-};
 use outboxd_core::{
     Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, RetryPolicy,
+};
+use outboxd_plugin::egress::TcpPeer;
+use outboxd_plugin::{
+    Ceiling, Content, Invoked, Manifest, OnePlugin, PluginHost, PluginOptions, SandboxOptions,
+    Secrets,
 };
 use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Receiver};

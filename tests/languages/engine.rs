@@ -296,7 +296,7 @@ fn an_imported_json_file_is_part_of_the_digest_and_must_be_valid() {
 
     let digests = ["[19]", "[20"].map(|text| {
         write(text);
-        outboxd::plugin::read_one(&stage.plugins().join("orders.ts")).expect("read").1.digest
+        outboxd_plugin::read_one(&stage.plugins().join("orders.ts")).expect("read").1.digest
     });
 
     assert_ne!(digests[0], digests[1]);

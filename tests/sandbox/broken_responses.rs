@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outboxd::handler::Handled;
+use outboxd_base::plugins::CallResult;
 
 use crate::guest::{REPORT_RESPONSE, sends, sends_with};
 use crate::harness::{call, error, load, outcome_name};
@@ -18,7 +18,7 @@ async fn call_server(
     method: &str,
     limits: &str,
     behave: impl Fn(&mut TcpStream) + Send + Sync + 'static,
-) -> Handled {
+) -> CallResult {
     let server = Server::start(move |stream, _| behave(stream));
     let manifest = format!("[limits]\n{limits}\n[grants]\nhosts = [\"{}\"]", server.url());
     let plugin = load(&sends(method, &server.url(), REPORT_RESPONSE), &manifest).await.unwrap();

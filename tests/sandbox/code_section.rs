@@ -1,6 +1,6 @@
 //! The section `outboxd:code`, in which a component carries the code for its interpreter.
 
-use outboxd::plugin::{Content, OnePlugin};
+use outboxd_plugin::{Content, OnePlugin};
 
 use crate::guest;
 use crate::harness::{call, error, manifest, options};

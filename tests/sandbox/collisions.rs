@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::Outcome;
+use outboxd_plugin::{PluginHost, PluginOptions};
 
 use crate::folder::{OK, cancels, deliver, entry, options_of, skip_time, start};
 use crate::guest::build;
@@ -163,7 +163,11 @@ async fn a_subscriber_without_its_manifest_gets_copies_until_it_is_disabled() {
     let copies = async || {
         host.scan_once().await;
         let spreader = host.handlers().route("a").unwrap().handler;
-        spreader.handle(&crate::harness::claim("{}"), Default::default()).await.follow_ups.len()
+        spreader
+            .attempt(&crate::harness::claim("{}"), &Default::default(), Default::default())
+            .await
+            .follow_ups
+            .len()
     };
     assert_eq!(copies().await, 2);
 

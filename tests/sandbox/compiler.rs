@@ -3,8 +3,8 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use outboxd::plugin::{ChildCompiler, Compiler, Content, OnePlugin, SandboxOptions};
 use outboxd_core::Outcome;
+use outboxd_plugin::{ChildCompiler, Compiler, Content, OnePlugin, SandboxOptions};
 
 use crate::guest::build;
 use crate::harness::{call, manifest, options};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Barrier, mpsc};
 use std::time::Duration;
 
-use outboxd::plugin::OnePlugin;
 use outboxd_core::Outcome;
+use outboxd_plugin::OnePlugin;
 
 use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends_with};
 use crate::harness::{call, error, load, outcome_name};

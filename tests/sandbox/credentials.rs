@@ -1,11 +1,11 @@
 //! Named credentials for requests through `wasi:http`.
 
-use outboxd::plugin::SandboxOptions;
-use outboxd::plugin::egress::credentials::{
+use outboxd_core::Blame;
+use outboxd_plugin::SandboxOptions;
+use outboxd_plugin::egress::credentials::{
     ClientAuth, CredentialOptions, Endpoint, Method, OAuth2,
 };
-use outboxd::plugin::egress::{Credentials, SecretValue};
-use outboxd_core::Blame;
+use outboxd_plugin::egress::{Credentials, SecretValue};
 
 use crate::harness::{SECRET, blame, call, error, load_with, options};
 use crate::server::{Server, respond};

@@ -5,9 +5,9 @@ use std::net::{Shutdown, TcpStream};
 use std::pin::pin;
 use std::time::Duration;
 
-use outboxd::handler::Handled;
-use outboxd::plugin::{OnePlugin, SandboxOptions};
+use outboxd_base::plugins::CallResult;
 use outboxd_core::Target;
+use outboxd_plugin::{OnePlugin, SandboxOptions};
 use outboxd_test_support::wait_for;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -71,7 +71,7 @@ impl Upload {
     async fn to<T: Send + 'static>(
         &mut self,
         target: impl FnOnce(TcpStream) -> T + Send + 'static,
-    ) -> (Handled, T) {
+    ) -> (CallResult, T) {
         let serve = async {
             let stream = self.connections.recv().await.unwrap();
             spawn_blocking(move || target(stream)).await.unwrap()
@@ -94,7 +94,7 @@ fn received(body: TcpStream) -> u64 {
 }
 
 #[track_caller]
-fn assert_got(status: u16, handled: &Handled) {
+fn assert_got(status: u16, handled: &CallResult) {
     assert_eq!(
         (outcome_name(&handled.outcome), handled.http_status),
         ("cancelled", Some(status)),

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use outboxd::handler::Handled;
-use outboxd::plugin::{OnePlugin, SandboxOptions};
+use outboxd_base::plugins::CallResult;
 use outboxd_core::Outcome;
+use outboxd_plugin::{OnePlugin, SandboxOptions};
 
 use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends_with};
 use crate::harness::{call, error, load, load_with, options, outcome_name};
@@ -24,7 +24,7 @@ fn grant(server: &Server) -> String {
     format!("[limits]\ndeadline = \"6s\"\n[grants]\nhosts = [\"{}\"]", server.url())
 }
 
-async fn get(plugin: &OnePlugin, url: &str) -> Handled {
+async fn get(plugin: &OnePlugin, url: &str) -> CallResult {
     call(plugin, url).await
 }
 

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::handler::CallControl;
-use outboxd::plugin::{
+use outboxd_base::plugins::CallControl;
+use outboxd_core::Outcome;
+use outboxd_plugin::{
     ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions,
 };
-use outboxd_core::Outcome;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +50,7 @@ pub(crate) fn options_of(dir: &Path) -> PluginOptions {
 pub(crate) async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
     let route = host.handlers().route(topic)?;
     let control = CallControl::default();
-    Some(route.handler.handle(&claim("{}"), control).await.outcome)
+    Some(route.handler.attempt(&claim("{}"), &Default::default(), control).await.outcome)
 }
 
 pub(crate) fn entry(host: &PluginHost, name: &str) -> PluginInfo {

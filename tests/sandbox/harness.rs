@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use outboxd::handler::{CallControl, Handled};
-use outboxd::plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions, Secrets};
+use outboxd_base::plugins::{CallControl, CallResult};
 use outboxd_core::{
     Attempt, Blame, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason,
     RetryPolicy,
 };
+use outboxd_plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions, Secrets};
 use uuid::Uuid;
 
 use crate::guest;
@@ -86,9 +86,9 @@ pub(crate) fn claim(payload: &str) -> Arc<Claim> {
     })
 }
 
-pub(crate) async fn call(plugin: &OnePlugin, payload: &str) -> Handled {
+pub(crate) async fn call(plugin: &OnePlugin, payload: &str) -> CallResult {
     let control = CallControl::default();
-    plugin.handler.handle(&claim(payload), control).await
+    plugin.handler.attempt(&claim(payload), &Default::default(), control).await
 }
 
 /// Returns `success`, or the name of the failure's reason.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::handler::CallControl;
-use outboxd::plugin::{Ceiling, PluginHost, PluginOptions};
+use outboxd_base::plugins::CallControl;
 use outboxd_core::{Outcome, RetryPolicy};
+use outboxd_plugin::{Ceiling, PluginHost, PluginOptions};
 
 use crate::guest::build;
 use crate::harness::{cache, ceiling, claim, error, options, outcome_name};
@@ -91,7 +91,13 @@ async fn host_of(cases: &[Case]) -> (tempfile::TempDir, Arc<PluginHost>) {
 
 async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
     let route = host.handlers().route(topic)?;
-    Some(route.handler.handle(&claim("{}"), CallControl::default()).await.outcome)
+    Some(
+        route
+            .handler
+            .attempt(&claim("{}"), &Default::default(), CallControl::default())
+            .await
+            .outcome,
+    )
 }
 
 /// Describes how a case's result differs from the expected one, if it does.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use outboxd::plugin::SandboxOptions;
 use outboxd_core::Outcome;
+use outboxd_plugin::SandboxOptions;
 
 use crate::guest::build;
 use crate::harness::{cache, call, error, load, load_with, options, outcome_name};
@@ -66,7 +66,7 @@ async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
         std::fs::write(dir.path().join(format!("{name}.wasm")), build(text)).unwrap();
         std::fs::write(dir.path().join(format!("{name}.toml")), manifest).unwrap();
     }
-    let host = outboxd::plugin::PluginHost::start(outboxd::plugin::PluginOptions {
+    let host = outboxd_plugin::PluginHost::start(outboxd_plugin::PluginOptions {
         dir: dir.path().into(),
         cache_dir: Some(cache().into()),
         sandbox: SandboxOptions { slots: 1, ..options() },
@@ -77,7 +77,10 @@ async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
     let handle = |topic: &str| {
         let handler = host.handlers().route(topic).unwrap().handler;
         tokio::spawn(async move {
-            handler.handle(&crate::harness::claim("{}"), Default::default()).await.outcome
+            handler
+                .attempt(&crate::harness::claim("{}"), &Default::default(), Default::default())
+                .await
+                .outcome
         })
     };
     handle("counts").await.unwrap();
@@ -210,7 +213,7 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
         .unwrap();
     std::fs::write(dir.path().join("short.wasm"), build("(func $main (result i32) (call $ok))"))
         .unwrap();
-    let host = outboxd::plugin::PluginHost::start(outboxd::plugin::PluginOptions {
+    let host = outboxd_plugin::PluginHost::start(outboxd_plugin::PluginOptions {
         dir: dir.path().into(),
         cache_dir: Some(cache().into()),
         sandbox: options,
@@ -218,13 +221,15 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
     })
     .unwrap();
     host.scan_once().await;
-    let control = outboxd::handler::CallControl::default;
+    let control = outboxd_base::plugins::CallControl::default;
     let handlers = host.handlers();
     let spinning: Vec<_> = (0..12)
         .map(|_| {
             let handler = handlers.route("spins").unwrap().handler;
             let control = control();
-            tokio::spawn(async move { handler.handle(&crate::harness::claim("{}"), control).await })
+            tokio::spawn(async move {
+                handler.attempt(&crate::harness::claim("{}"), &Default::default(), control).await
+            })
         })
         .collect();
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -237,7 +242,7 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
             .route("short")
             .unwrap()
             .handler
-            .handle(&crate::harness::claim("{}"), control())
+            .attempt(&crate::harness::claim("{}"), &Default::default(), control())
             .await
             .outcome;
         assert_eq!(outcome, Outcome::Success);

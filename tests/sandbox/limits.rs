@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outboxd::plugin::OnePlugin;
 use outboxd_core::{Outcome, Target};
+use outboxd_plugin::OnePlugin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::guest::{REPORT_RESPONSE, sends_with};

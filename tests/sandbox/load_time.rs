@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::plugin::{
+use outboxd_plugin::{
     ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions, Secrets,
 };
 use outboxd_test_support::guests;

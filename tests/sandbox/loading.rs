@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::Outcome;
+use outboxd_plugin::{PluginHost, PluginOptions};
 use tempfile::TempDir;
 
 use crate::folder::{
@@ -87,7 +87,14 @@ async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_ver
     assert_eq!(host.not_live(), ["crm", "orders"]);
     assert_eq!(host.handlers().dead_letter_topics("users"), ["failed"]);
     let fan_out = host.handlers().route("users").unwrap().handler;
-    assert_eq!(fan_out.handle(&claim("{}"), Default::default()).await.follow_ups.len(), 2);
+    assert_eq!(
+        fan_out
+            .attempt(&claim("{}"), &Default::default(), Default::default())
+            .await
+            .follow_ups
+            .len(),
+        2
+    );
     fs::remove_file(hold).unwrap();
     wait_until_serving(host, "new").await;
     assert_eq!(entry(host, "orders").state, "live");

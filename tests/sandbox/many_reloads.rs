@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::handler::CallControl;
-use outboxd::plugin::{ChildCompiler, Compiler, PluginHost, PluginOptions, SandboxOptions};
+use outboxd_base::plugins::CallControl;
 use outboxd_core::Outcome;
+use outboxd_plugin::{ChildCompiler, Compiler, PluginHost, PluginOptions, SandboxOptions};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -39,7 +39,8 @@ async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Observati
     while stop.run_until_cancelled(pace.tick()).await.is_some() {
         let started = Instant::now();
         let handler = host.handlers().route("orders").expect("always routed").handler;
-        let handled = handler.handle(&claim("{}"), CallControl::default()).await;
+        let handled =
+            handler.attempt(&claim("{}"), &Default::default(), CallControl::default()).await;
         seen.took.push(started.elapsed());
         let Outcome::Cancel { error } = handled.outcome else { panic!("{:?}", handled.outcome) };
         let digest = handled.digest.expect("a digest").to_string();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd::handler::CallControl;
+use outboxd_base::plugins::CallControl;
 use outboxd_core::{Blame, Outcome, Reason};
 use tokio_util::sync::CancellationToken;
 
@@ -108,7 +108,7 @@ async fn a_stopped_call_is_interrupted_and_blamed_on_the_host() {
         stop.cancel();
     });
 
-    let handled = plugin.handler.handle(&claim("{}"), control).await;
+    let handled = plugin.handler.attempt(&claim("{}"), &Default::default(), control).await;
 
     assert_eq!(outcome_name(&handled.outcome), "interrupted");
     assert_eq!(blame(&handled.outcome), Some(Blame::Host));
@@ -135,7 +135,7 @@ async fn an_attempt_records_the_digest_of_its_version() {
 /// A resolver that panics.
 struct Panics;
 
-impl outboxd::plugin::egress::Resolve for Panics {
+impl outboxd_plugin::egress::Resolve for Panics {
     fn resolve<'a>(
         &'a self,
         _name: &'a str,
@@ -148,7 +148,7 @@ impl outboxd::plugin::egress::Resolve for Panics {
 #[tokio::test]
 async fn a_panic_in_the_host_fails_only_its_call_and_is_blamed_on_the_host() {
     let manifest = "[limits]\ndeadline = \"15s\"\n[grants]\nhosts = [\"https://example.com\"]";
-    let options = outboxd::plugin::SandboxOptions {
+    let options = outboxd_plugin::SandboxOptions {
         resolver: std::sync::Arc::new(Panics),
         ..crate::harness::options()
     };

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use outboxd::plugin::{OnePlugin, SandboxOptions};
 use outboxd_core::Blame;
+use outboxd_plugin::{OnePlugin, SandboxOptions};
 
 use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends, sends_with};
 use crate::harness::{blame, call, error, load, load_with, options, outcome_name};

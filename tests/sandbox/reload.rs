@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd::handler::CallControl;
-use outboxd::plugin::{PluginHost, PluginOptions, Watch};
+use outboxd_base::plugins::CallControl;
 use outboxd_core::{Admission, Outcome};
+use outboxd_plugin::{PluginHost, PluginOptions, Watch};
 use outboxd_test_support::guests;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -344,11 +344,14 @@ async fn a_poison_message_is_blamed_itself_and_does_not_park_a_working_plugin() 
     host.scan_once().await;
     let handler = host.handlers().route("orders").unwrap().handler;
     let control = CallControl::default;
-    assert_eq!(handler.handle(&claim("{}"), control()).await.outcome, Outcome::Success);
+    assert_eq!(
+        handler.attempt(&claim("{}"), &Default::default(), control()).await.outcome,
+        Outcome::Success
+    );
     let poison = claim("!");
 
     for _ in 0..10 {
-        let outcome = handler.handle(&poison, control()).await.outcome;
+        let outcome = handler.attempt(&poison, &Default::default(), control()).await.outcome;
         assert_eq!(crate::harness::blame(&outcome), Some(outboxd_core::Blame::Message));
     }
 

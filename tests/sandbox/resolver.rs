@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use outboxd::plugin::egress::Resolve;
+use outboxd_plugin::egress::Resolve;
 
 /// A resolver whose results a test sets. Each lookup of a name returns its next list of addresses,
 /// and the last list is repeated.

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use outboxd::plugin::{PluginHost, PluginOptions, Trust};
 use outboxd_core::Outcome;
+use outboxd_plugin::{PluginHost, PluginOptions, Trust};
 
 use crate::folder::{cancels, deliver, entry, options_of};
 use crate::guest::build;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::handler::{CallControl, Handled};
-use outboxd::plugin::{PluginHost, PluginOptions};
+use outboxd_base::plugins::{CallControl, CallResult};
 use outboxd_core::{Blame, Outcome};
+use outboxd_plugin::{PluginHost, PluginOptions};
 
 use crate::guest::build;
 use crate::harness::{blame, claim, options, outcome_name};
@@ -26,9 +26,9 @@ fn start(dir: &Path, state_dir: &Path) -> Arc<PluginHost> {
     PluginHost::start(options).unwrap()
 }
 
-async fn deliver(host: &PluginHost) -> Handled {
+async fn deliver(host: &PluginHost) -> CallResult {
     let handler = host.handlers().route("orders").expect("served").handler;
-    handler.handle(&claim("{}"), CallControl::default()).await
+    handler.attempt(&claim("{}"), &Default::default(), CallControl::default()).await
 }
 
 async fn with_old_version() -> (tempfile::TempDir, tempfile::TempDir, Arc<PluginHost>) {
@@ -46,7 +46,7 @@ fn state(host: &PluginHost) -> &'static str {
 }
 
 /// Delivers messages until the canary is promoted or rolled back, and returns all results.
-async fn deliver_until_decided(host: &PluginHost) -> Vec<Handled> {
+async fn deliver_until_decided(host: &PluginHost) -> Vec<CallResult> {
     let mut results = vec![];
     let begun = std::time::Instant::now();
     while begun.elapsed() < Duration::from_secs(60) {
@@ -91,7 +91,8 @@ async fn a_canary_that_fails_is_rolled_back_and_no_message_is_blamed() {
 
     let results = deliver_until_decided(&host).await;
 
-    let failed: Vec<&Handled> = results.iter().filter(|handled| handled.outcome != old()).collect();
+    let failed: Vec<&CallResult> =
+        results.iter().filter(|handled| handled.outcome != old()).collect();
     assert!(failed.len() >= 3 && failed.len() < 10, "{} failed", failed.len());
     assert!(failed.iter().all(|handled| outcome_name(&handled.outcome) == "trap"
         && blame(&handled.outcome) == Some(Blame::Plugin)));

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use outboxd::plugin::SandboxOptions;
 use outboxd_core::Outcome;
+use outboxd_plugin::SandboxOptions;
 
 use crate::guest::{REPORT_RESPONSE, sends_with};
 use crate::harness::{SECRET, call, error, load, load_with, options, outcome_name, watch_logs};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outboxd::plugin::SandboxOptions;
+use outboxd_plugin::SandboxOptions;
 use outboxd_test_support::tools::{program, unshare};
 use serde_json::json;
 

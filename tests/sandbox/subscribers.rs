@@ -5,8 +5,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outboxd::plugin::{PluginHost, PluginOptions, Watch};
 use outboxd_core::{FollowUp, Order};
+use outboxd_plugin::{PluginHost, PluginOptions, Watch};
 use tempfile::TempDir;
 
 use crate::folder::{OK, options_of, start, start_with, wait_until};
@@ -41,7 +41,11 @@ async fn scanned(dir: &Path) -> Arc<PluginHost> {
 async fn recipients(host: &PluginHost, topic: &str) -> String {
     host.scan_once().await;
     let Some(route) = host.handlers().route(topic) else { return "nobody yet".into() };
-    let copies = route.handler.handle(&claim("{}"), Default::default()).await.follow_ups;
+    let copies = route
+        .handler
+        .attempt(&claim("{}"), &Default::default(), Default::default())
+        .await
+        .follow_ups;
     let names = copies.iter().map(|copy| match copy {
         FollowUp::Copy { topic } => topic.split('/').next().unwrap(),
         other => panic!("{other:?}"),

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outboxd::plugin::egress::{Resolve, TcpPeer};
-use outboxd::plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions};
 use outboxd_core::{RetryPolicy, Target};
+use outboxd_plugin::egress::{Resolve, TcpPeer};
+use outboxd_plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions};
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use outboxd::plugin::{Golden, PluginHost, PluginOptions};
+use outboxd_plugin::{PluginHost, PluginOptions, TestCase};
 
 use crate::guest::{REPORT_RESPONSE, build, sends_with};
 use crate::harness::{cache, ceiling, load, options};
@@ -32,7 +32,7 @@ const TEST_CASE: &str = r#"{
 }"#;
 
 async fn run_test_case(test_case: &str) -> Result<(), String> {
-    load(&posts(), MANIFEST).await.unwrap().rehearse(&Golden::parse(test_case).unwrap()).await
+    load(&posts(), MANIFEST).await.unwrap().rehearse(&TestCase::parse(test_case).unwrap()).await
 }
 
 #[tokio::test]
@@ -63,12 +63,12 @@ async fn a_failed_test_case_names_the_difference() {
         let error = run_test_case(&TEST_CASE.replace(from, to)).await.unwrap_err();
         assert!(error.contains(says), "{error}");
     }
-    assert!(Golden::parse("{}").is_err());
+    assert!(TestCase::parse("{}").is_err());
     for (from, to, says) in [
         ("422", "4290", "4290 is not between 200 and 599"),
         ("\"body\": \"no such order\"}]", "\"error\": \"timout\"}]", "\"timout\" is not one of"),
     ] {
-        let error = Golden::parse(&TEST_CASE.replace(from, to)).unwrap_err();
+        let error = TestCase::parse(&TEST_CASE.replace(from, to)).unwrap_err();
         assert!(error.contains(says), "{error}");
     }
     let slash = TEST_CASE.replace("com/orders\", \"headers", "com/orders/\", \"headers");
@@ -79,7 +79,7 @@ async fn a_failed_test_case_names_the_difference() {
             .contains("expected POST https://hooks.example.com/orders/"),
         "{slash}"
     );
-    assert!(Golden::parse(&TEST_CASE.replace("replies", "answers")).is_err());
+    assert!(TestCase::parse(&TEST_CASE.replace("replies", "answers")).is_err());
 }
 
 #[tokio::test]

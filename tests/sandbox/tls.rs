@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use outboxd::plugin::egress::TlsRoots;
-use outboxd::plugin::{OnePlugin, SandboxOptions};
+use outboxd_plugin::egress::TlsRoots;
+use outboxd_plugin::{OnePlugin, SandboxOptions};
 
 use crate::guest::gets_its_payload;
 use crate::harness::{call, error, load_with, options};

@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signer, SigningKey};
-use outboxd::plugin::{MinisignKey, PluginHost, PluginOptions, Trust};
 use outboxd_core::Outcome;
+use outboxd_plugin::{MinisignKey, PluginHost, PluginOptions, Trust};
 
 use crate::folder::{OK, cancels, deliver, entry, options_of};
 use crate::guest::build;
@@ -102,7 +102,7 @@ async fn each_file_that_a_source_imports_needs_its_own_signature() {
     let trust = Trust { minisign_key: Some(public(&key)), ..Trust::default() };
     let write = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();
     let admitted = || {
-        trust.admit("orders", &outboxd::plugin::read_one(&dir.path().join("orders.js")).unwrap().1)
+        trust.admit("orders", &outboxd_plugin::read_one(&dir.path().join("orders.js")).unwrap().1)
     };
     let source = "import './_money.js';\nexport function handle() {}";
     write("orders.js", source);

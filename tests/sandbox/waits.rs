@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd::plugin::PluginOptions;
 use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::{CallPacing, Caller, Pacer, PacingDecision, PacingRequest};
 use outboxd_core::Outcome;
 use outboxd_core::failure::Previous;
 use outboxd_core::pacing::{Line, Paces};
+use outboxd_plugin::PluginOptions;
 use outboxd_test_support::receiver::{Answer, Receiver};
 
 use crate::folder::{options_of, start_with};
@@ -46,11 +46,11 @@ async fn the_wait_for_a_turn_uses_neither_the_deadline_nor_the_requests_timeout(
     std::fs::write(dir.path().join("orders.toml"), manifest).unwrap();
     let host = start_with(PluginOptions { ceiling: ceiling(), ..options_of(dir.path()) });
     host.scan_once().await;
-    let route = outboxd_base::handler::adapt(host.handlers()).route("orders").unwrap();
+    let route = host.handlers().route("orders").unwrap();
     let pacing = Some(Arc::new(CallPacing::new(Arc::new(LongQueue), Caller::default())));
 
     let control = CallControl { pacing, ..CallControl::default() };
     let result = route.handler.attempt(&claim("{}"), &Previous::default(), control).await;
 
-    assert_eq!((result.handled.outcome, receiver.count()), (Outcome::Success, 1));
+    assert_eq!((result.outcome, receiver.count()), (Outcome::Success, 1));
 }

@@ -7,14 +7,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, MessageId, OnDead, Order, Outcome, Rate, RetryPolicy};
+use outboxd_fakes::MemoryMessage;
 use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
-use outboxd_store::{MemoryMessage, OutboxAdmin};
+use outboxd_store::OutboxAdmin;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::assembly::{dispatcher, new_project};
+use crate::assembly::dispatcher;
 use crate::database::Database;
 use crate::faults::Random;
 
@@ -30,33 +32,34 @@ struct Plugin {
     calls: Arc<Mutex<Vec<(String, MessageId, Instant)>>>,
 }
 
-impl Handlers for Plugin {
+impl outboxd_fakes::Routes for Plugin {
     fn route(&self, topic: &str) -> Option<Route> {
         Some(Route {
             plugin: topic.into(),
             handler: Arc::new(self.clone()),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: self.concurrency,
-            batch: None,
+            limits: outboxd_base::plugins::PluginLimits {
+                rate: self.rate,
+                ..outboxd_fakes::unpaced(self.concurrency)
+            },
             order: Order::ByKey { on_dead: OnDead::Block },
             spacing: Duration::ZERO,
-            rate: self.rate,
             admission: Admission::Open,
         })
-    }
-
-    fn plugins(&self) -> usize {
-        1
     }
 }
 
 #[async_trait]
 impl Handler for Plugin {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let key = claim.message.key.clone().expect("a key");
         self.calls.lock().unwrap().push((key, claim.message.id, Instant::now()));
         sleep(self.call).await;
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -87,12 +90,12 @@ impl Outbox {
     }
 
     fn relay(&self, options: &RelayOptions) -> Relay {
-        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Random::new(1))
+        dispatcher(outboxd_fakes::plugins(Arc::new(self.plugin.clone())), options, &Random::new(1))
             .relay(self.database.clone(), None)
     }
 
     fn start_relay(&self) {
-        let relay = self.relay(&new_project());
+        let relay = self.relay(&RelayOptions::default());
         tokio::spawn(async move { relay.run(CancellationToken::new()).await });
     }
 
@@ -182,7 +185,7 @@ async fn a_lost_response_does_not_stall_the_key_until_the_lease_expires() {
 async fn a_shutdown_stops_a_busy_key_and_leaves_no_lease() {
     for stop_after_ms in 50..56 {
         let outbox = Outbox::with_backlog(1, 100);
-        let relay = outbox.relay(&new_project());
+        let relay = outbox.relay(&RelayOptions::default());
         let shutdown = CancellationToken::new();
         let stop = async {
             sleep(stop_after_ms * MS).await;
@@ -203,7 +206,7 @@ async fn run_once_delivers_the_whole_backlog_of_a_busy_key() {
     let outbox = Outbox::with_backlog(2, 100);
     let started = Instant::now();
 
-    outbox.relay(&new_project()).run_once(CancellationToken::new()).await.unwrap();
+    outbox.relay(&RelayOptions::default()).run_once(CancellationToken::new()).await.unwrap();
 
     outbox.assert_each_arrives_once_in_order(Duration::ZERO).await;
     assert!(started.elapsed() < 100 * 6 * MS, "{:?}", started.elapsed());

@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use crate::assembly;
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling, adapt};
+use outboxd_base::plugins::PluginLimits;
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Plugins, Route, Scaling};
 use outboxd_core::concurrency::{CONCURRENCY_MAX, CONCURRENCY_START, Restraint};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, RetryPolicy};
-use outboxd_relay::delivery::RelayOptions;
-use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::delivery::Concurrency;
+use outboxd_store::OnDelivered;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -38,10 +42,10 @@ struct Target {
 
 #[async_trait]
 impl Handler for Target {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let refuse = |status| {
             let outcome = Outcome::Retry { error: "refused".into(), after: None };
-            Handled { http_status: Some(status), ..Handled::new(outcome) }
+            CallResult { http_status: Some(status), ..CallResult::new(outcome) }
         };
         sleep(Duration::from_millis(1)).await;
         let _worker = match self.kind {
@@ -50,33 +54,31 @@ impl Handler for Target {
         };
         sleep(CALL).await;
         self.accepted.fetch_add(1, Relaxed);
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
 struct Plugin(Arc<Target>);
 
-impl Handlers for Plugin {
+impl outboxd_fakes::Routes for Plugin {
     fn route(&self, _: &str) -> Option<Route> {
         Some(Route {
             plugin: "shop".into(),
             handler: self.0.clone(),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: CONCURRENCY_START,
-            batch: None,
+            limits: PluginLimits {
+                scaling: Some(Scaling { deadline: Duration::from_secs(15) }),
+                ..outboxd_fakes::unpaced(CONCURRENCY_START)
+            },
             order: Order::None,
             spacing: Duration::ZERO,
-            rate: None,
+
             admission: Admission::Open,
         })
-    }
-
-    fn plugins(&self) -> usize {
-        1
-    }
-
-    fn scaling(&self, _: &str) -> Option<Scaling> {
-        Some(Scaling { deadline: Duration::from_secs(15), instance_bytes: 1 << 20 })
     }
 }
 
@@ -88,11 +90,15 @@ struct Measurement {
     restraint: Restraint,
 }
 
-async fn run(kind: Kind, concurrency: usize, seconds: u32) -> Measurement {
+async fn run(kind: Kind, concurrency: Concurrency, seconds: u32) -> Measurement {
     let workers = Semaphore::new(if let Kind::Queues(most) = kind { most } else { 10_000 });
     let target = Arc::new(Target { kind, workers, accepted: 0.into() });
-    let options = RelayOptions { concurrency, ..RelayOptions::default() };
-    let handlers = dispatcher(adapt(Arc::new(Plugin(target.clone()))), &options, &Random::new(1));
+    let options = assembly::options(concurrency);
+    let handlers = dispatcher(
+        outboxd_fakes::plugins(Arc::new(Plugin(target.clone()))),
+        &options,
+        &Random::new(1),
+    );
     let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
     let relay = handlers.relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
@@ -115,13 +121,13 @@ async fn run(kind: Kind, concurrency: usize, seconds: u32) -> Measurement {
     }
     let from = counts.len() * 2 / 3;
     let to = counts.len() - 1;
-    let status = handlers.concurrency().remove(0);
+    let status = handlers.statuses().remove(0).concurrency.expect("it has no batches");
     let busy = (counts[to] - counts[from]) as f64 / (to - from) as f64;
     Measurement { busy, limit: status.limit, restraint: status.restraint }
 }
 
 async fn automatic(kind: Kind, seconds: u32) -> Measurement {
-    run(kind, RelayOptions::AUTOMATIC, seconds).await
+    run(kind, Concurrency::AUTOMATIC, seconds).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,67 +157,8 @@ async fn a_target_that_queues_requests_gets_few_more_than_it_works_on() {
 #[tokio::test(start_paused = true)]
 async fn a_fixed_limit_stays_and_is_named_as_the_bottleneck() {
     for (concurrency, restraint) in [(64, Restraint::PluginSetting), (8, Restraint::RelaySetting)] {
-        let seen = run(Kind::Slow, concurrency, 6).await;
+        let seen = run(Kind::Slow, Concurrency::Fixed(concurrency), 6).await;
 
         assert_eq!((seen.limit, seen.restraint), (CONCURRENCY_START, restraint));
-    }
-}
-
-/// The `Concurrency` type that earlier releases exported.
-mod released_controller {
-    use std::time::Instant;
-
-    use outboxd_core::concurrency::{CallEnd, Concurrency, Headroom};
-
-    use super::*;
-
-    const HEADROOM: Headroom =
-        Headroom { slots: 1000, instances: 1000, deadline: Duration::from_secs(15) };
-
-    /// Fills every slot with a call that ends with `end`, and returns the time afterwards.
-    fn round(
-        concurrency: &mut Concurrency,
-        now: Instant,
-        takes: Duration,
-        end: CallEnd,
-    ) -> Instant {
-        let calls = Vec::from_iter(
-            (0..concurrency.limit(now)).map(|_| concurrency.start(now, false, false)),
-        );
-        let is_time =
-            Vec::from_iter(calls.into_iter().map(|call| concurrency.end(now + takes, call, end)));
-        if is_time.contains(&true) {
-            concurrency.adjust(now + takes, HEADROOM);
-        }
-        now + takes
-    }
-
-    #[test]
-    fn a_second_adjustment_for_one_window_changes_nothing() {
-        let mut now = Instant::now();
-        let mut concurrency = Concurrency::new(Instant::now());
-        for _ in 0..30 {
-            now = round(&mut concurrency, now, Duration::from_millis(200), CallEnd::Success);
-        }
-
-        concurrency.adjust(now, HEADROOM);
-        concurrency.adjust(now, HEADROOM);
-
-        assert!(concurrency.limit(now) >= CONCURRENCY_MAX / 2);
-    }
-
-    #[test]
-    fn a_limit_of_one_is_reset_by_a_slow_failure_or_by_idle_time() {
-        let start = Instant::now();
-        let mut braked = Concurrency::new(Instant::now());
-        let now = round(&mut braked, start, Duration::from_millis(5), CallEnd::Refused);
-        assert_eq!(
-            (braked.limit(now), braked.clone().limit(now + Duration::from_secs(10))),
-            (1, CONCURRENCY_START)
-        );
-
-        let now = round(&mut braked, now, Duration::from_secs(2), CallEnd::Other);
-
-        assert_eq!(braked.limit(now), CONCURRENCY_START);
     }
 }

@@ -7,21 +7,22 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::assembly;
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
 use outboxd_core::failure::Position;
+use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy,
+    Admission, Checkpoint, Claim, Lane, Held, LeaseStatus, MessageId, Order, Outcome, RetryPolicy,
     Settlement,
 };
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::delivery::Concurrency;
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{
-    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, OutboxError,
-    SleeperPage,
-};
+use outboxd_store::{ClaimTerms, Due, OutboxAdmin, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -114,7 +115,11 @@ impl DeliveryStore for ObservedStore {
         Ok(claimed)
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.fail_if_locked(held.iter().map(|held| held.id)).await?;
         self.store.renew(held, lease).await
     }
@@ -194,22 +199,20 @@ impl DeliveryStore for ObservedStore {
 /// Topics "slow", "slower", "quick", "again" and "locked", each with a plugin of its name.
 struct TopicPlugins(Arc<ObservedStore>);
 
-impl Handlers for TopicPlugins {
+impl outboxd_fakes::Routes for TopicPlugins {
     fn route(&self, topic: &str) -> Option<Route> {
         Some(Route {
             plugin: topic.into(),
             handler: Arc::new(Plugin(self.0.clone())),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: CONCURRENCY,
-            batch: None,
+            limits: outboxd_fakes::unpaced(CONCURRENCY),
             order: Order::None,
             spacing: Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         2
     }
 }
@@ -218,19 +221,23 @@ struct Plugin(Arc<ObservedStore>);
 
 #[async_trait]
 impl Handler for Plugin {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         match &*claim.message.topic {
             "slow" => sleep(SLOW_CALL).await,
             "slower" => sleep(SLOWER_CALL).await,
             _ => self.0.observed().quick_calls.push(Instant::now()),
         }
         if &*claim.message.topic == "again" {
-            return Handled::new(Outcome::Retry {
+            return CallResult::new(Outcome::Retry {
                 error: "not yet".into(),
                 after: Some(RETRY_AFTER),
             });
         }
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -248,12 +255,15 @@ async fn relay_with_saturated_plugin() -> Arc<ObservedStore> {
 
 fn start_relay(store: &Arc<ObservedStore>) {
     let options = RelayOptions {
-        concurrency: 4 * CONCURRENCY,
         poll_interval: POLL,
-        ..RelayOptions::default()
+        ..assembly::options(Concurrency::Fixed(4 * CONCURRENCY))
     };
-    let relay = dispatcher(adapt(Arc::new(TopicPlugins(store.clone()))), &options, &Random::new(1))
-        .relay(store.clone(), None);
+    let relay = dispatcher(
+        outboxd_fakes::plugins(Arc::new(TopicPlugins(store.clone()))),
+        &options,
+        &Random::new(1),
+    )
+    .relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
 }
 

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{
-    ClaimTerms, Due, Member, MemoryMessage, MemoryStore, OutboxEndpoints, OutboxError, SleeperPage,
-};
+use outboxd_store::{ClaimTerms, Due, Member, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::sleep;
 
 pub type Failure = Box<dyn Fn(Write, &[MessageId]) -> Option<OutboxError> + Send>;
@@ -101,7 +100,11 @@ impl DeliveryStore for Database {
         self.store.claim(lanes, terms).await
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.statement(None).await?;
         self.check(Write::Renewal, held.iter().map(|held| held.id).collect()).await?;
         self.store.renew(held, lease).await

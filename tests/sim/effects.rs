@@ -9,14 +9,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{
-    CallControl, CheckpointError, Checkpoints, Handled, Handler, Handlers, Route,
+use outboxd_base::plugins::{
+    CallControl, CallResult, CheckpointError, Checkpoints, Handler, Plugins, Route,
 };
+use outboxd_core::failure::Previous;
 use outboxd_core::{
     Admission, Blame, Checkpoint, Claim, Draft, FollowUp, MessageId, OnDead, Order, Outcome,
     Reason, Spreading,
 };
-use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::{MessageFilter, OutboxAdmin};
 use tokio::time::{Instant, sleep};
 
 use crate::faults::{Link, Random};
@@ -41,8 +43,8 @@ impl Shop {
         Shop { random, ledger, saved: Arc::default() }
     }
 
-    pub fn plugins(&self, link: Arc<Link>) -> Arc<dyn Handlers> {
-        Arc::new(Plugins { shop: self.clone(), link })
+    pub fn plugins(&self, link: Arc<Link>) -> Arc<dyn Plugins> {
+        outboxd_fakes::plugins(Arc::new(FakePlugins { shop: self.clone(), link }))
     }
 
     pub fn publish_orders(&self, store: &MemoryStore) {
@@ -105,12 +107,12 @@ fn spreading() -> Spreading {
 
 /// The plugins of one relay.
 #[derive(Clone)]
-struct Plugins {
+struct FakePlugins {
     shop: Shop,
     link: Arc<Link>,
 }
 
-impl Handlers for Plugins {
+impl outboxd_fakes::Routes for FakePlugins {
     fn route(&self, topic: &str) -> Option<Route> {
         let order = match topic {
             "order" => spreading().order,
@@ -121,23 +123,21 @@ impl Handlers for Plugins {
             plugin: topic.into(),
             handler: Arc::new(self.clone()),
             policy: Arc::new(POLICY),
-            concurrency: CONCURRENCY,
-            batch: None,
+            limits: outboxd_fakes::unpaced(CONCURRENCY),
             order,
             spacing: Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         5
     }
 }
 
 #[async_trait]
-impl Handler for Plugins {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+impl Handler for FakePlugins {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         self.link.wait_until_running().await;
         self.shop.ledger.called(claim, &self.link);
         let checkpoints = call.checkpoints.expect("a relay keeps checkpoints");
@@ -147,7 +147,7 @@ impl Handler for Plugins {
             .and_then(Result::ok)
             .filter(|_| !call.stop.is_cancelled())
             .unwrap_or_else(|| {
-                Handled::new(Outcome::Fault {
+                CallResult::new(Outcome::Fault {
                     reason: Reason::Interrupted,
                     error: "stopped".into(),
                     blame: Blame::Host,
@@ -156,16 +156,20 @@ impl Handler for Plugins {
         self.shop.ledger.returned(claim, &handled.outcome, &self.link);
         handled
     }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
 }
 
-impl Plugins {
+impl FakePlugins {
     /// Collects the follow-ups first, and then picks a random outcome, so that failed attempts have
     /// follow-ups too.
     async fn work(
         &self,
         claim: &Claim,
         checkpoints: &dyn Checkpoints,
-    ) -> Result<Handled, CheckpointError> {
+    ) -> Result<CallResult, CheckpointError> {
         let Shop { random, ledger, .. } = &self.shop;
         let publish = |topic: &str| {
             let draft = Draft { topic: topic.into(), payload: "{}".into(), ..Draft::default() };
@@ -188,10 +192,10 @@ impl Plugins {
             }
             _ => Outcome::Success,
         };
-        Ok(Handled {
+        Ok(CallResult {
             follow_ups: follow_ups.unwrap_or_default(),
             has_checkpoint: true,
-            ..Handled::new(outcome)
+            ..CallResult::new(outcome)
         })
     }
 

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_fakes::MemoryStore;
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, OutboxError, SleeperPage};
+use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::Ledger;
@@ -273,7 +274,11 @@ impl DeliveryStore for FaultyStore {
         self.respond(response, topics).await
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let response = self.send(StatementKind::Write).await?;
         let statuses = self.inner.renew(held, lease).await?;
         for (held, status) in held.iter().zip(&statuses) {

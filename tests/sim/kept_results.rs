@@ -4,15 +4,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::assembly;
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, MessageId, OnDead, Order, Outcome};
+use outboxd_fakes::MemoryMessage;
+use outboxd_relay::delivery::Concurrency;
 use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
-use outboxd_store::{MemoryMessage, OutboxAdmin, OutboxError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::assembly::{dispatcher, new_project, simulate};
+use crate::assembly::{dispatcher, simulate};
 use crate::database::{Database, Write};
 use crate::faults::Random;
 
@@ -29,32 +33,30 @@ struct Plugin {
     calls: Arc<Mutex<Vec<Arc<Claim>>>>,
 }
 
-impl Handlers for Plugin {
+impl outboxd_fakes::Routes for Plugin {
     fn route(&self, topic: &str) -> Option<Route> {
         Some(Route {
             plugin: topic.into(),
             handler: Arc::new(self.clone()),
             policy: Arc::default(),
-            concurrency: self.concurrency,
-            batch: None,
+            limits: outboxd_fakes::unpaced(self.concurrency),
             order: self.order,
             spacing: Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         })
-    }
-
-    fn plugins(&self) -> usize {
-        1
     }
 }
 
 #[async_trait]
 impl Handler for Plugin {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         self.calls.lock().unwrap().push(claim.clone());
         sleep(self.call).await;
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -80,8 +82,12 @@ impl Outbox {
     }
 
     fn relay(&self, seed: u64) -> Relay {
-        dispatcher(adapt(Arc::new(self.plugin.clone())), &new_project(), &Random::new(seed))
-            .relay(self.database.clone(), None)
+        dispatcher(
+            outboxd_fakes::plugins(Arc::new(self.plugin.clone())),
+            &RelayOptions::default(),
+            &Random::new(seed),
+        )
+        .relay(self.database.clone(), None)
     }
 
     fn start_relay(&self, seed: u64) {
@@ -168,11 +174,16 @@ fn messages_that_wait_for_a_full_buffer_through_an_outage_use_no_attempt() {
             simulate(async {
                 let outbox = Outbox::with_backlog(4, Order::None, SECOND / 1000);
                 outbox.database.latency_ms.store(5, Relaxed);
-                let options =
-                    RelayOptions { concurrency: 4, places_per_call: 2, ..RelayOptions::default() };
-                let relay =
-                    dispatcher(adapt(Arc::new(outbox.plugin.clone())), &options, &Random::new(1))
-                        .relay(outbox.database.clone(), None);
+                let options = RelayOptions {
+                    results_per_call: 2,
+                    ..assembly::options(Concurrency::Fixed(4))
+                };
+                let relay = dispatcher(
+                    outboxd_fakes::plugins(Arc::new(outbox.plugin.clone())),
+                    &options,
+                    &Random::new(1),
+                )
+                .relay(outbox.database.clone(), None);
                 tokio::spawn(async move { relay.run(CancellationToken::new()).await });
                 while outbox.calls() < calls_before {
                     sleep(SECOND / 1000).await;

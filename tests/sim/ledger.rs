@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{
-    Claim, Held, KEY_FAILURES_MAX, KeyPauseCause, LeaseId, LeaseStatus, MessageId, Order, Outcome,
+    Claim, KEY_FAILURES_MAX, KeyPauseCause, Held, LeaseId, LeaseStatus, MessageId, Order, Outcome,
     Reason, Settlement, Transition,
 };
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use crate::policy::assert_follows;
 #[derive(Default)]
 struct Entry {
     attempts: u32,
-    lease: Option<Lease>,
+    lease: Option<Granted>,
     finished: Option<&'static str>,
     successes: u32,
     /// Whether a duplicate has a cause: a lease expired, or an operator discarded the message in
@@ -38,7 +38,7 @@ struct Entry {
 }
 
 /// A lease that the store granted.
-struct Lease {
+struct Granted {
     id: LeaseId,
     until: Instant,
     holder: Arc<Link>,
@@ -170,7 +170,7 @@ impl Ledger {
             let holder = holder.clone();
             let until = now + lease;
             entry.lease =
-                Some(Lease { id: claim.lease_id, until, holder, is_known, may_be_held, earlier });
+                Some(Granted { id: claim.lease_id, until, holder, is_known, may_be_held, earlier });
             entry.may_be_duplicated |= lapsed;
             inner.taken_over.extend(taken_over);
             inner.granted.insert(claim.lease_id, now);
@@ -439,7 +439,7 @@ impl Ledger {
     }
 }
 
-impl Lease {
+impl Granted {
     fn may_be_held(&self, now: Instant) -> bool {
         self.may_be_held && now >= self.until
     }
@@ -508,7 +508,7 @@ impl Inner {
     fn assert_has_lease(&self, claim: &Claim, by: &Link) {
         let lease = self.messages.get(&claim.message.id).and_then(|entry| entry.lease.as_ref());
         // If the relay has claimed the message again, the call runs under the new lease.
-        let is_own = |lease: &&Lease| {
+        let is_own = |lease: &&Granted| {
             lease.id == claim.lease_id
                 || (lease.is_known && lease.earlier.contains(&claim.lease_id))
         };

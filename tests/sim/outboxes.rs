@@ -6,9 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::assembly;
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, Draft, FollowUp, Order, Outcome, Rate, RetryPolicy};
+use outboxd_relay::delivery::Concurrency;
 use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -54,29 +57,30 @@ fn plugin_of(topic: &str) -> &str {
     topic.split('.').next().unwrap_or_default()
 }
 
-impl Handlers for Calls {
+impl outboxd_fakes::Routes for Calls {
     fn route(&self, topic: &str) -> Option<Route> {
         (topic != "unrouted" || self.log().routes_all).then(|| Route {
             plugin: plugin_of(topic).into(),
             handler: Arc::new(self.clone()),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: PLUGIN_CONCURRENCY,
-            batch: None,
+            limits: outboxd_base::plugins::PluginLimits {
+                rate: Rate::per_second(RATE).filter(|_| topic == "rated"),
+                ..outboxd_fakes::unpaced(PLUGIN_CONCURRENCY)
+            },
             order: Order::None,
             spacing: Duration::ZERO,
-            rate: Rate::per_second(RATE).filter(|_| topic == "rated"),
             admission: Admission::Open,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         3
     }
 }
 
 #[async_trait]
 impl Handler for Calls {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         let topic = &*claim.message.topic;
         let plugin = plugin_of(topic).to_owned();
         {
@@ -101,7 +105,11 @@ impl Handler for Calls {
             "routing" => vec![FollowUp::Copy { topic: "unrouted".into() }],
             _ => Vec::new(),
         };
-        Handled { follow_ups, ..Handled::new(Outcome::Success) }
+        CallResult { follow_ups, ..CallResult::new(Outcome::Success) }
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -115,8 +123,9 @@ struct Fleet {
 impl Fleet {
     fn new(outboxes: usize) -> Fleet {
         let calls = Calls::default();
-        let options = RelayOptions { concurrency: RELAY_CONCURRENCY, ..RelayOptions::default() };
-        let dispatcher = dispatcher(adapt(Arc::new(calls.clone())), &options, &Random::new(1));
+        let options = assembly::options(Concurrency::Fixed(RELAY_CONCURRENCY));
+        let dispatcher =
+            dispatcher(outboxd_fakes::plugins(Arc::new(calls.clone())), &options, &Random::new(1));
         let databases: Vec<Arc<Database>> = (0..outboxes).map(|_| Arc::default()).collect();
         let relays = databases.iter().enumerate().map(|(name, database)| {
             Arc::new(dispatcher.relay(database.clone(), Some(name.to_string().into())))

@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{
     Admission, Blame, Claim, OnDead, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, Reason, Target,
 };
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::metrics::{Gauges, Metered, Recent, Snapshot, count_until};
-use outboxd_store::{
-    MemoryMessage, MemoryStore, NewEndpoint, OnDelivered, OutboxAdmin, OutboxEndpoints as _,
-};
+use outboxd_store::{NewEndpoint, OnDelivered, OutboxAdmin, OutboxEndpoints as _};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::assembly::{dispatcher, new_project, on_all_cores, simulate};
+use crate::assembly::{dispatcher, on_all_cores, simulate};
 use crate::faults::Random;
 
 const STEP: Duration = Duration::from_secs(10);
@@ -80,34 +81,32 @@ struct Shop {
     store: Arc<MemoryStore>,
 }
 
-impl Handlers for Shop {
+impl outboxd_fakes::Routes for Shop {
     fn route(&self, topic: &str) -> Option<Route> {
         let is_shop = topic.starts_with("shop");
         Some(Route {
             plugin: if is_shop { "shop" } else { "other" }.into(),
             handler: Arc::new(self.clone()),
             policy: Arc::default(),
-            concurrency: if is_shop { 1 } else { 64 },
-            batch: None,
+            limits: outboxd_fakes::unpaced(if is_shop { 1 } else { 64 }),
             order: match self.shape {
                 Shape::Ordered if is_shop => Order::ByKey { on_dead: OnDead::Block },
                 Shape::Endpoints if is_shop => Order::Limited { per_key: 1 },
                 _ => Order::None,
             },
             spacing: Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         2
     }
 }
 
 #[async_trait]
 impl Handler for Shop {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let message = &claim.message;
         let error = String::from("failed");
         let is_affected = message.topic.starts_with("shop") && Instant::now() >= self.onset;
@@ -130,13 +129,17 @@ impl Handler for Shop {
             _ => Outcome::Retry { error, after: None },
         };
         if traffic != Traffic::TargetFails {
-            return Handled::new(outcome);
+            return CallResult::new(outcome);
         }
         if let Some(id) = message.key.as_ref().filter(|_| self.shape == Shape::Endpoints) {
             let revision = self.store.endpoint(id).await.unwrap().unwrap().revision;
             self.store.record_endpoint_failure(id, revision, "500").await.unwrap();
         }
-        Handled { target: Target::Failed, ..Handled::new(outcome) }
+        CallResult { target: Target::Failed, ..CallResult::new(outcome) }
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -145,7 +148,11 @@ fn start(shop: &Shop, end: &CancellationToken) -> Arc<Recent> {
     let recent = Arc::<Recent>::default();
     let snapshot = Arc::<ArcSwap<Snapshot>>::default();
     let store = shop.store.clone();
-    let plugins = dispatcher(adapt(Arc::new(shop.clone())), &new_project(), &Random::new(1));
+    let plugins = dispatcher(
+        outboxd_fakes::plugins(Arc::new(shop.clone())),
+        &RelayOptions::default(),
+        &Random::new(1),
+    );
     let relay = plugins.relay(Arc::new(Metered::new(store.clone(), recent.clone())), None);
     let waits = recent.waits.clone();
     let cadence = end.clone().into();

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
-use outboxd_core::failure::{CallDetails, Fault, Past};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::{Fault, Previous};
 use outboxd_core::{
     Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target,
 };
@@ -77,7 +77,7 @@ impl PluginBehavior {
 }
 
 /// The plugins of one relay. Each relay tracks their health separately.
-pub struct Plugins {
+pub struct FakePlugins {
     behavior: PluginBehavior,
     link: Arc<Link>,
     plugins: Vec<(&'static str, Arc<FakePlugin>)>,
@@ -90,7 +90,7 @@ struct FakePlugin {
     health: Mutex<Health>,
 }
 
-impl Plugins {
+impl FakePlugins {
     pub fn new(behavior: PluginBehavior, link: Arc<Link>) -> Self {
         let plugins =
             ["shop", "mail", RATE_LIMITED, "broken", "block", "skip", "limit"].map(|name| {
@@ -102,11 +102,11 @@ impl Plugins {
                 };
                 (name, Arc::new(plugin))
             });
-        Plugins { behavior, link, plugins: plugins.into() }
+        FakePlugins { behavior, link, plugins: plugins.into() }
     }
 }
 
-impl Handlers for Plugins {
+impl outboxd_fakes::Routes for FakePlugins {
     /// The part of a topic before its dot names its plugin.
     fn route(&self, topic: &str) -> Option<Route> {
         let (name, plugin) =
@@ -123,38 +123,31 @@ impl Handlers for Plugins {
             plugin: (*name).into(),
             handler: plugin.clone(),
             policy: Arc::new(policy),
-            concurrency: CONCURRENCY,
-            batch: None,
+            limits: outboxd_fakes::unpaced(CONCURRENCY),
             order,
             spacing,
-            rate: None,
             admission,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         self.plugins.len()
     }
 }
 
 #[async_trait]
 impl Handler for FakePlugin {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Previous, call: CallControl) -> CallResult {
+        self.call(claim, past, call).await
     }
 
-    async fn attempt(
-        &self,
-        claim: &Arc<Claim>,
-        past: &Past,
-        call: CallControl,
-    ) -> (Handled, CallDetails) {
-        (self.call(claim, past, call).await, CallDetails::default())
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
 impl FakePlugin {
-    async fn call(&self, claim: &Claim, past: &Past, call: CallControl) -> Handled {
+    async fn call(&self, claim: &Claim, past: &Previous, call: CallControl) -> CallResult {
         self.link.wait_until_running().await;
         self.behavior.ledger.called(claim, &self.link);
         if self.behavior.poison_messages.lock().expect("not poisoned").contains(&claim.message.id) {
@@ -176,7 +169,7 @@ impl FakePlugin {
         self.finish_call(claim, self.outcome(claim, past))
     }
 
-    fn finish_call(&self, claim: &Claim, outcome: Outcome) -> Handled {
+    fn finish_call(&self, claim: &Claim, outcome: Outcome) -> CallResult {
         self.behavior.ledger.returned(claim, &outcome, &self.link);
         let pause_key =
             self.behavior.random.chance(0.05).then(|| self.behavior.random.millis(0..3000));
@@ -188,10 +181,10 @@ impl FakePlugin {
             }
             _ => Target::Unseen,
         };
-        Handled { pause_key, target, ..Handled::new(outcome) }
+        CallResult { pause_key, target, ..CallResult::new(outcome) }
     }
 
-    fn outcome(&self, claim: &Claim, past: &Past) -> Outcome {
+    fn outcome(&self, claim: &Claim, past: &Previous) -> Outcome {
         if self.behavior.has_bad_messages.load(Ordering::Relaxed) && is_bad_message(claim) {
             return self.trap(claim, past);
         }
@@ -227,7 +220,7 @@ impl FakePlugin {
         }
     }
 
-    fn trap(&self, claim: &Claim, past: &Past) -> Outcome {
+    fn trap(&self, claim: &Claim, past: &Previous) -> Outcome {
         let mut health = self.health.lock().expect("not poisoned");
         let was_parked = health.is_parked();
         let fault = Fault { is_new_message: !past.is_retry, ..Fault::on(claim.message.id) };

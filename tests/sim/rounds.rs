@@ -5,15 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, FollowUp, OnDead, Order, Outcome, Rate, RetryPolicy};
+use outboxd_fakes::MemoryMessage;
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::delivery::Stopped;
-use outboxd_store::{MemoryMessage, OutboxAdmin};
+use outboxd_store::OutboxAdmin;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::assembly::{ROUND, dispatcher, new_project};
+use crate::assembly::{ROUND, dispatcher};
 use crate::database::Database;
 use crate::faults::Random;
 
@@ -65,38 +68,43 @@ impl Plugin {
     }
 }
 
-impl Handlers for Plugin {
+impl outboxd_fakes::Routes for Plugin {
     fn route(&self, topic: &str) -> Option<Route> {
         Some(Route {
             plugin: topic.into(),
             handler: Arc::new(self.clone()),
             policy: Arc::new(RetryPolicy::default()),
-            concurrency: self.stream.concurrency,
-            batch: None,
+            limits: outboxd_base::plugins::PluginLimits {
+                rate: self.stream.rate,
+                ..outboxd_fakes::unpaced(self.stream.concurrency)
+            },
             order: if self.copies(topic) { Order::None } else { self.stream.order },
             spacing: self.stream.spacing,
-            rate: self.stream.rate,
             admission: Admission::Open,
         })
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         self.stream.hops + 1
     }
 }
 
 #[async_trait]
 impl Handler for Plugin {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let message = &claim.message;
         if self.copies(&message.topic) {
             let copy = FollowUp::Copy { topic: format!("copy/{}", message.topic) };
-            return Handled { follow_ups: vec![copy], ..Handled::new(Outcome::Success) };
+            return CallResult { follow_ups: vec![copy], ..CallResult::new(Outcome::Success) };
         }
         let published_ms: u32 = serde_json::from_slice(message.payload.as_bytes()).unwrap();
         self.delays.lock().unwrap().push(self.started.elapsed() - published_ms * MS);
         sleep(self.stream.call_max.mul_f64(self.random.draw(|rng| rng.f64()))).await;
-        Handled::new(Outcome::Success)
+        CallResult::new(Outcome::Success)
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }
 
@@ -121,8 +129,12 @@ impl Outbox {
         let database = Arc::new(Database::default());
         let shutdown = CancellationToken::new();
         let start_relay = |_| {
-            let relay = dispatcher(adapt(Arc::new(plugin.clone())), &new_project(), &plugin.random)
-                .relay(database.clone(), None);
+            let relay = dispatcher(
+                outboxd_fakes::plugins(Arc::new(plugin.clone())),
+                &RelayOptions::default(),
+                &plugin.random,
+            )
+            .relay(database.clone(), None);
             let shutdown = shutdown.clone();
             tokio::spawn(async move { relay.run(shutdown).await })
         };

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::{Jitter, MessageId};
-use outboxd_relay::delivery::{Relay, RelayOptions, Slots};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::delivery::{Concurrency, SharedState};
+use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_relay::maintenance::release_held::unorder_until;
-use outboxd_store::{
-    Changed, KeyFilter, KeyState, MemoryMessage, MemoryStore, OutboxAdmin, Selection,
-};
+use outboxd_store::{Changed, KeyFilter, KeyState, OutboxAdmin, Selection};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ use crate::counters::Counters;
 use crate::effects::Shop;
 use crate::faults::{FaultyStore, Link, LinkFault, Random};
 use crate::ledger::Ledger;
-use crate::plugins::{PluginBehavior, Plugins};
+use crate::plugins::{FakePlugins, PluginBehavior};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
@@ -66,7 +66,7 @@ pub fn run(seed: u64, scenario: Scenario) -> Counters {
         if scenario != Scenario::Fleet {
             return World::new(seed, scenario).run().await;
         }
-        let slots = Arc::new([(); 2].map(|()| Slots::new(CONCURRENCY)));
+        let slots = Arc::new([(); 2].map(|()| SharedState::new(Concurrency::Fixed(CONCURRENCY))));
         let worlds = (0..OUTBOXES).map(|outbox| {
             let seed = seed.wrapping_mul(OUTBOXES).wrapping_add(outbox);
             World { slots: Some(slots.clone()), ..World::new(seed, Scenario::Chaos) }.run()
@@ -89,7 +89,7 @@ struct World {
     relays: Vec<RunningRelay>,
     ids: Vec<MessageId>,
     /// The slots of the processes that this outbox shares with others.
-    slots: Option<Arc<[Slots; 2]>>,
+    slots: Option<Arc<[SharedState; 2]>>,
 }
 
 /// The handles to kill, disturb or stop a relay.
@@ -146,7 +146,10 @@ impl World {
         for _ in 0..count {
             self.start();
         }
-        let handlers = Arc::new(Plugins::new(self.behavior.clone(), Link::new(0.0)));
+        let handlers = outboxd_fakes::plugins(Arc::new(FakePlugins::new(
+            self.behavior.clone(),
+            Link::new(0.0),
+        )));
         tokio::spawn(unorder_until(self.store.clone(), handlers, CancellationToken::new()));
         let until = Instant::now() + FAULTS_FOR;
         while Instant::now() < until {
@@ -185,26 +188,32 @@ impl World {
             random: self.random.clone(),
             ledger: self.ledger.clone(),
         };
-        let handlers: Arc<dyn Handlers> = match self.scenario {
+        let handlers: Arc<dyn Plugins> = match self.scenario {
             Scenario::Effects => self.shop.plugins(link.clone()),
-            _ => Arc::new(Plugins::new(self.behavior.clone(), link.clone())),
+            _ => outboxd_fakes::plugins(Arc::new(FakePlugins::new(
+                self.behavior.clone(),
+                link.clone(),
+            ))),
         };
         let random = self.random.clone();
         let options = RelayOptions {
-            concurrency: CONCURRENCY,
+            concurrency: Concurrency::Fixed(CONCURRENCY),
+            round_interval: Duration::from_millis(10),
             poll_interval: Duration::from_millis(300),
             lease: LEASE,
             grace: Duration::from_secs(1),
             max_lapses: if self.scenario == Scenario::Poison { 3 } else { 1000 },
-            places_per_call: RESULTS_PER_SLOT,
+            results_per_call: RESULTS_PER_SLOT,
         };
         let jitter = Arc::new(move || Jitter::new(random.draw(|rng| rng.f64())));
-        let relay = Relay::new(Arc::new(store), handlers, jitter, options);
-        let relay = match &self.slots {
-            Some(slots) => relay
-                .sharing(&slots[self.random.draw(|rng| rng.usize(..slots.len()))], "outbox".into()),
-            None => relay,
+        let (shared, outbox) = match &self.slots {
+            Some(slots) => (
+                slots[self.random.draw(|rng| rng.usize(..slots.len()))].clone(),
+                Some("outbox".into()),
+            ),
+            None => (SharedState::new(options.concurrency), None),
         };
+        let relay = Relay::new(Arc::new(store), handlers, shared, outbox, jitter, options);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });

@@ -6,7 +6,7 @@ use outboxd_core::failure::Wait;
 use outboxd_core::{
     Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{
     Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Selection, TopicStats,
     new_endpoint_secret,

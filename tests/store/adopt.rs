@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use outboxd_client::{Insertion, NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Payload, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::ErrorClass;
-use outboxd_store::Shortcuts as _;
 use outboxd_store::{
     Migrated, Notify, OutboxError, Selection, Store, StoreOptions, TableName, migrate,
 };

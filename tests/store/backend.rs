@@ -12,15 +12,15 @@ use outboxd_client::{
     replace,
 };
 use outboxd_core::{
-    AttemptRecord, Claim, Held, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State,
+    AttemptRecord, Claim, Lane, Held, LeaseStatus, MessageId, Order, Reason, Settlement, State,
     Transition,
 };
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryCancelled, MemoryStore};
 use outboxd_store::ErrorClass;
-use outboxd_store::Shortcuts as _;
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{
-    MemoryCancelled, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxError, Store,
-    StoreOptions, TableName, migrate,
+    MessageDetail, OnDelivered, OutboxAdmin, OutboxError, Store, StoreOptions, TableName, migrate,
 };
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::{TestPostgres, block_on};
@@ -150,7 +150,7 @@ impl TestStore {
 
     async fn memory_with(options: StoreOptions) -> Self {
         let memory = Arc::new(MemoryStore::new(options.payload_max, options.on_delivered));
-        let store = Store::memory(memory.clone());
+        let store = Store::from_backend(memory.clone());
         TestStore {
             outbox: store.outbox,
             admin: store.admin,
@@ -226,7 +226,7 @@ impl TestStore {
     /// Opens another relay on the same outbox.
     pub async fn another_relay(&self) -> Store {
         match &self.backend {
-            Backend::Memory(memory) => Store::memory(memory.clone()),
+            Backend::Memory(memory) => Store::from_backend(memory.clone()),
             _ => Store::connect(&self.options).await.expect("connect"),
         }
     }

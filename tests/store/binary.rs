@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outboxd_core::binary::{self, CONTENT_TYPE_HEADER};
 use outboxd_core::{Claim, Draft, FollowUp, OnDead, Order, Payload, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Extent, Search, Selection};
 
 use crate::backend::{

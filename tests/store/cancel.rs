@@ -6,7 +6,7 @@ use outboxd_core::{
     Claim, FollowUp, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, Order, Settlement,
     State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{KeyFilter, MessageFilter};
 
 use crate::backend::{

@@ -6,7 +6,7 @@ use std::time::Duration;
 use outboxd_core::{
     Claim, Draft, EndpointCopy, FollowUp, Lineage, MessageId, Original, Settlement, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement,

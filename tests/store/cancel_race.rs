@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use outboxd_core::{Lane, LeaseStatus, MessageId, ORIGINAL_HEADER, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::OnDelivered;
-use outboxd_store::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, on_every_server, retry, settlement, write,

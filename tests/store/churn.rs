@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, publish_all};
 use outboxd_core::Transition;
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{OnDelivered, Store, StoreOptions, migrate};
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{Connection as _, PgConnection};

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outboxd_core::{Attempt, Payload};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::DueTopic;
-use outboxd_store::Shortcuts as _;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane, on_every_store};
 

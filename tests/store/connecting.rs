@@ -7,8 +7,8 @@ mod tls;
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::ErrorClass;
-use outboxd_store::Shortcuts as _;
 use outboxd_store::{
     Finding, Notify, Pooler, Store, StoreOptions, Verdict, check_version, examine, migrate,
 };

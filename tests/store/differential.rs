@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order,
+    AttemptRecord, KeyPause, KeyPauseCause, Lane, Held, LeaseStatus, MessageId, OnDead, Order,
     Reason, Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{KeyFilter, KeySummary, MessageFilter, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
@@ -36,13 +36,13 @@ const SEQUENCES: u32 = 12;
 struct Run {
     store: TestStore,
     messages: Vec<MessageId>,
-    leases: Vec<Lease>,
+    leases: Vec<Claimed>,
     orders: [Order; TOPICS.len()],
 }
 
 /// A lease, with the order of the lane that it was claimed for.
 #[derive(Clone, Copy)]
-struct Lease {
+struct Claimed {
     held: Held,
     topic: &'static str,
     order: Order,
@@ -151,7 +151,7 @@ impl Run {
                         .into_iter()
                         .find(|topic| *topic == &*claim.message.topic)
                         .expect("a topic of the test");
-                    self.leases.push(Lease { held, topic, order: claim.order });
+                    self.leases.push(Claimed { held, topic, order: claim.order });
                     described.push((
                         message,
                         claim.message.topic,
@@ -431,11 +431,11 @@ impl Run {
 
     /// Leases to use in an operation, old and new ones, each message once. The latest are chosen
     /// more often.
-    fn held(&self, leases: &[usize]) -> Vec<Lease> {
+    fn held(&self, leases: &[usize]) -> Vec<Claimed> {
         if self.leases.is_empty() {
             return Vec::new();
         }
-        let mut chosen: Vec<Lease> = Vec::new();
+        let mut chosen: Vec<Claimed> = Vec::new();
         for number in leases {
             let window = if number % 4 == 0 { self.leases.len() } else { self.leases.len().min(4) };
             let lease = self.leases[self.leases.len() - 1 - (number / 4) % window];
@@ -447,8 +447,8 @@ impl Run {
     }
 }
 
-fn settlement(lease: Lease, transition: Transition) -> Settlement {
-    let Lease { held, topic, order } = lease;
+fn settlement(lease: Claimed, transition: Transition) -> Settlement {
+    let Claimed { held, topic, order } = lease;
     let record = AttemptRecord {
         took: Duration::from_millis(5),
         ..AttemptRecord::of(outboxd_core::Attempt(1))
@@ -562,7 +562,7 @@ async fn remove_idle_limited_keys(
     for (topic, name) in TOPICS.into_iter().enumerate() {
         let [memory, .., postgres] = &*runs;
         let is_limited =
-            |lease: &Lease| lease.topic == name && matches!(lease.order, Order::Limited { .. });
+            |lease: &Claimed| lease.topic == name && matches!(lease.order, Order::Limited { .. });
         if !memory.held(leases).iter().any(is_limited) {
             continue;
         }

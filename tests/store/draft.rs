@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outboxd_client::NewMessage;
 use outboxd_core::binary::{self, CONTENT_TYPE_HEADER};
-use outboxd_store::MemoryMessage;
+use outboxd_fakes::MemoryMessage;
 
 /// A message to publish.
 #[derive(Clone, Debug)]

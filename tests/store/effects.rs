@@ -6,7 +6,7 @@ use outboxd_core::{
     CHECKPOINT_BYTES_MAX, Checkpoint, Claim, Draft, FollowUp, LeaseStatus, Settlement, State,
     Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, OnDelivered, Selection};
 
 use crate::backend::{

@@ -5,8 +5,8 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use outboxd_core::{LeaseStatus, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::ErrorClass;
-use outboxd_store::Shortcuts as _;
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{Listening, Notify, OutboxError, Pooler, Store, StoreOptions, migrate};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Claim, Lane, Order, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use sqlx::Connection as _;
 use uuid::Uuid;
 

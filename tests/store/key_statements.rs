@@ -1,8 +1,8 @@
 //! Counts the statements that a stream of keyed messages takes on PostgreSQL.
 
 use outboxd_core::{Lane, Order, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::OnDelivered;
-use outboxd_store::Shortcuts as _;
 use outboxd_test_support::postgres::TestPostgres;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, settlement, write};

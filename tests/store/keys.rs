@@ -7,7 +7,7 @@ use outboxd_core::{
     Claim, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
     Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::Claimed;
 use outboxd_store::{Changed, ClaimTerms, KeyFilter, KeyState};
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Changed, KeyFilter, KeyState, OutboxError, Selection, Store, StoreOptions};
 use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::sync::Mutex;

@@ -1,7 +1,7 @@
 //! Operators' queries stay fast on large tables.
 
 use outboxd_core::{Reason, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{MessageFilter, TopicStats};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, dead, draft, lane, on_every_database};

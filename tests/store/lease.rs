@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Attempt, LeaseStatus, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, held, on_every_store, settlement};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use outboxd_core::{
     Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Changed, KeyState, Selection};
 
 use crate::backend::{

@@ -9,7 +9,7 @@ use outboxd_core::{
     Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, MessageId, Order, Reason, Settlement,
     Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{KeyFilter, OnDelivered, Selection, Store};
 use sqlx::{Connection as _, PgConnection};
 

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::{Claim, Lane, Order, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_test_support::stage::PATIENCE;
 use sqlx::{AssertSqlSafe, Connection as _};
 

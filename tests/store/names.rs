@@ -1,7 +1,7 @@
 //! The table may have any name, because every statement quotes it.
 
 use outboxd_core::{LeaseStatus, Transition, quoted};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{Listening, Migrated, Notify, Store, StoreOptions, TableName, migrate};
 use sqlx::AssertSqlSafe;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use outboxd_core::{Claim, Lane, LeaseStatus, Order, Reason, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{
     Finished, KeyFilter, MessageFilter, Notify, OnDelivered, Store, StoreOptions, TableName,
     migrate,

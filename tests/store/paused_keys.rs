@@ -7,7 +7,7 @@ use outboxd_core::{
     Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, LeaseStatus, Order, Settlement, State,
     Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, ids, on_every_store, retry, settlement};

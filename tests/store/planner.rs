@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, Selection};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};

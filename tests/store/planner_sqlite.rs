@@ -1,6 +1,6 @@
 //! Checks that SQLite's statements search by index instead of scanning the table.
 
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, draft, ids, lane};

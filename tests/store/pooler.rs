@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{
     Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, check_version,

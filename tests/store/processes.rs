@@ -7,8 +7,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::Transition;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::ErrorClass;
-use outboxd_store::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{Migrated, Notify, Store, StoreOptions, migrate};
 use outboxd_test_support::disk::SmallDisk;

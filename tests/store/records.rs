@@ -5,7 +5,7 @@ use std::time::Duration;
 use outboxd_core::{
     AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Extent, Intervention, Period, Scanned, Search, Selection, Tally};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, on_every_store, retry};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, MessageFilter, OnDelivered, StoreOptions};
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{Connection, PgConnection};

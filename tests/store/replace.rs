@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Lane, MessageId, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry,

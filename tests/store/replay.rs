@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Checkpoint, MessageId, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, NewCopy, Requeue};
 use uuid::Uuid;
 

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, DelayedMessage, Dependency, Past, Pick, Wait};
+use outboxd_core::failure::{Carryover, DelayedMessage, Dependency, Pick, Previous, Wait};
 use outboxd_core::{
     Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason,
     Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::Waiting;
 use outboxd_store::{ClaimTerms, Selection, SleeperPage};
 
@@ -36,10 +36,15 @@ on_every_store! {
 }
 
 impl TestStore {
-    async fn claim_picking(&self, pick: Pick, slots: u32, order: Order) -> (Vec<Claim>, Vec<Past>) {
+    async fn claim_picking(
+        &self,
+        pick: Pick,
+        slots: u32,
+        order: Order,
+    ) -> (Vec<Claim>, Vec<Previous>) {
         let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick };
         let claimed = self.outbox.claim(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
-        claimed.claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip()
+        claimed.claims.into_iter().unzip()
     }
 
     /// Retries or releases a message, and stores why it waits.
@@ -115,7 +120,8 @@ async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestS
         let new = store.publish_keyed(&["new", "newer"]).await;
 
         let (claims, pasts) = store.claim_picking(Pick::FirstAttempts, 4, order).await;
-        assert_eq!((ids(&claims), pasts), (new.clone(), vec![Past::default(); 2]), "{order:?}");
+        assert_eq!(ids(&claims), new, "{order:?}");
+        assert!(pasts.iter().all(|past| !past.is_retry && past.last.is_none()), "{order:?}");
 
         store.release_one(&claims[0], Duration::ZERO).await;
         store.delay_with_wait(&claims[1], released(Duration::ZERO)).await;
@@ -137,7 +143,8 @@ async fn a_claim_returns_what_the_last_result_noted(store: TestStore) {
 
         let (claims, mut pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
 
-        let Past { is_retry: true, last: Some(last), expires_in: Some(left) } = pasts.remove(0)
+        let Previous { is_retry: true, last: Some(last), expires_in: Some(left), .. } =
+            pasts.remove(0)
         else {
             panic!()
         };
@@ -333,7 +340,7 @@ async fn a_redriven_message_starts_a_new_retry_schedule(store: TestStore) {
 
     let (_, pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
 
-    let [Past { last: Some(last), .. }] = &pasts[..] else { panic!("{pasts:?}") };
+    let [Previous { last: Some(last), .. }] = &pasts[..] else { panic!("{pasts:?}") };
     assert_eq!(last.wait, None);
 }
 

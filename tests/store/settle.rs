@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use outboxd_core::{Attempt, AttemptRecord, LeaseStatus, Reason, Settlement, State, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::OnDelivered;
-use outboxd_store::Shortcuts as _;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, on_every_store, retry, settlement};
 

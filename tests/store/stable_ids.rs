@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use outboxd_core::{Draft, FollowUp, Lineage, Message, MessageId, Settlement, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{NewCopy, Tick};
 
 use crate::backend::{

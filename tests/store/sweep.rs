@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Claim, MessageId, Reason, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, Notify, OutboxError, Selection, Store, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;

@@ -7,7 +7,7 @@ use outboxd_client::testing::{
     published,
 };
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, PublishError, publish};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Store, StoreOptions, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;

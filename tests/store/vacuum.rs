@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, OutboxAdmin, Store, StoreOptions};
 use sqlx::{Connection, PgConnection};
 

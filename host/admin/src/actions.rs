@@ -123,7 +123,7 @@ pub fn filters_schema() -> Object {
             "The filters of `GET /api/search` by name, such as `{\"key\": [\"a\", \"b\"], \"since\": \"2h\"}`.",
         ))
         .property_names(Some(
-            ObjectBuilder::new().schema_type(Type::String).enum_values(Some(Terms::ALL_NAMES)).build(),
+            ObjectBuilder::new().schema_type(Type::String).enum_values(Some(Terms::NAMES)).build(),
         ))
         .additional_properties(Some(AdditionalProperties::RefOr(FilterValue::schema())))
         .build()
@@ -249,7 +249,7 @@ impl ActionRequest {
             }
         }
         for (name, value) in &self.filters {
-            check_name(name, &Terms::ALL_NAMES)?;
+            check_name(name, &Terms::NAMES)?;
             match value {
                 FilterValue::One(value) => pairs.push((name, value.clone())),
                 FilterValue::Flag(flag)

@@ -32,8 +32,6 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
 pub use error::RequestError;
-/// The former name of [`RequestError`].
-pub use error::RequestError as Problem;
 pub use fleet::{FleetAdmin, Outbox, Outboxes};
 pub use fleet_router::fleet_router;
 use guard::{Guard, check_request};
@@ -41,7 +39,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use operations::attempts::FullStory;
 use operations::event_types::PluginTypes;
 use operations::message_context::Story;
-use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::plugins::Plugins;
 use outboxd_brokers::Brokers;
 use outboxd_core::MessageId;
 pub use outboxd_operations as operations;
@@ -92,7 +90,7 @@ pub struct Admin {
     pub candidates: Arc<Candidates>,
     pub store: Arc<dyn OutboxAdmin>,
     /// Looks up which plugin handles a topic.
-    pub handlers: Arc<dyn Handlers>,
+    pub handlers: Arc<dyn Plugins>,
     /// Lists the plugins as they are now.
     pub plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
     pub brokers: Brokers,
@@ -112,9 +110,7 @@ impl Admin {
 
     /// Returns the event type settings of the loaded plugins.
     fn event_types(&self) -> PluginTypes {
-        // Only the internal interface has event types, so convert the public `Handlers` to it.
-        let plugins = adapt(self.handlers.clone());
-        PluginTypes::new(self.handlers.routing(), |name| plugins.event_types(name))
+        PluginTypes(self.handlers.routing())
     }
 
     /// Loads a message with its attempts, its related messages and the name of the plugin that
@@ -186,13 +182,13 @@ async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
 /// outboxes, if there is one.
 fn readiness(
     problem: Option<String>,
-    handlers: &dyn Handlers,
+    handlers: &dyn Plugins,
     plugins: &[PluginInfo],
 ) -> (StatusCode, String) {
     // A plugin can be loaded without being live, for example while a leftover override in
     // `outboxd.toml` blocks it.
     let are_all_blocked = !plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live);
-    let has_no_live_plugin = handlers.plugins() == 0 || are_all_blocked;
+    let has_no_live_plugin = handlers.count() == 0 || are_all_blocked;
     let why = match problem {
         Some(why) => why,
         None if has_no_live_plugin => "no plugin is loaded, so nothing can be claimed".into(),

@@ -11,8 +11,8 @@ use tower_service::Service as _;
 /// The first path segments of the routes. They are not allowed as a prefix, because the route could
 /// then no longer be requested without the prefix.
 ///
-/// `endpoints` and `plugins` are left out, because released versions accept them. With such a
-/// prefix, the pages of that name are only served below it.
+/// `endpoints` and `plugins` are allowed. With such a prefix, the pages of that name are only
+/// served below it.
 const ROUTES: [&str; 12] = [
     "api", "assets", "changes", "confirm", "do", "failures", "healthz", "keys", "messages",
     "metrics", "readyz", "try",

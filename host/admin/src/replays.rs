@@ -100,9 +100,8 @@ impl ReplayRequest {
         let mut request = self.into_request()?;
         // A subscriber's target sees a different ID than the copy's row has. Accept either.
         request.ids = row_ids(&*admin.store, &request.ids).await?;
-        let mut replay = Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms)
-            .await?
-            .with_types(admin.event_types());
+        let mut replay =
+            Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?;
         if includes_recipients {
             replay = replay.with_recipients(&*admin.store).await?;
         }

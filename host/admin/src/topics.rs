@@ -12,7 +12,6 @@ use super::Admin;
 use crate::operations::activity::Activity;
 use crate::operations::causes::{self, Causes};
 use crate::operations::filter::Filter;
-use crate::operations::traffic::Traffic;
 
 /// The timeout of the overview's queries. The overview must load even while the database hangs.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,9 +102,9 @@ pub fn by_urgency(admin: &Admin, activity: &Activity) -> Vec<Topic> {
 
 /// Returns the attempts of all relays over time, or only this relay's if the database doesn't
 /// provide them. An empty `topics` means all topics.
-pub async fn traffic(admin: &Admin, period: Period, topics: &[String]) -> Traffic {
+pub async fn traffic(admin: &Admin, period: Period, topics: &[String]) -> Activity {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
-    Traffic::new(&rollups, period, topics, covers_all_relays)
+    Activity::new(&rollups, period, topics, covers_all_relays)
 }
 
 /// Like [`traffic`] for all topics, but making a message's copies doesn't count as a delivery.
@@ -135,7 +134,7 @@ pub async fn causes(
 ) -> Result<(Causes, Activity), OutboxError> {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     let activity = causes::activity_of(filter, rollups, period, covers_all_relays);
-    let mut found = causes::causes_of(&*admin.store, &activity, filter).await?;
-    found.groups.retain(|group| filter.query.takes_cause(&group.cause));
+    let mut found = causes::causes(&*admin.store, &activity, filter).await?;
+    found.groups.retain(|group| filter.takes_cause(&group.cause));
     Ok((found, activity))
 }

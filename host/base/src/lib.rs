@@ -6,9 +6,7 @@ pub mod call_memory;
 pub mod endpoints;
 pub mod escape;
 pub mod exact_json;
-// `handler` is the released name of the interface that `plugins` has replaced inside outboxd.
-#[path = "compat/mod.rs"]
-pub mod handler;
+
 pub mod input;
 pub mod ip;
 pub mod outage;

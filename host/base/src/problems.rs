@@ -4,9 +4,10 @@
 //! its problem. The admin crate reads the list, and adds it to the relay's list of problems.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::redact;
@@ -52,7 +53,7 @@ impl Reports {
 
     fn add_with_expiry(&self, kind: &'static str, expires_after: Duration) -> Report {
         let entry = Arc::new(Entry { kind, expires_after, problem: Mutex::default() });
-        let mut entries = lock(&self.0);
+        let mut entries = self.0.lock();
         entries.retain(|entry| entry.strong_count() > 0);
         entries.push(Arc::downgrade(&entry));
         Report(entry)
@@ -61,23 +62,17 @@ impl Reports {
     /// Returns the kind and the description of each current problem.
     pub fn current(&self) -> BTreeSet<(&'static str, String)> {
         let current = |entry: Arc<Entry>| {
-            let (problem, reported_at) = lock(&entry.problem).clone()?;
+            let (problem, reported_at) = entry.problem.lock().clone()?;
             (reported_at.elapsed() < entry.expires_after).then_some((entry.kind, problem))
         };
-        lock(&self.0).iter().filter_map(Weak::upgrade).filter_map(current).collect()
+        self.0.lock().iter().filter_map(Weak::upgrade).filter_map(current).collect()
     }
 }
 
 impl Report {
     /// Replaces the part's problem. `None` means that the part works.
     pub fn set(&self, problem: Option<String>) {
-        *lock(&self.0.problem) =
+        *self.0.problem.lock() =
             problem.map(|problem| (redact::text(&problem).into_owned(), Instant::now()));
     }
-}
-
-/// Locks a mutex and ignores poisoning. This file can't use `parking_lot`, because released types
-/// that contain these mutexes must stay unwind safe.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

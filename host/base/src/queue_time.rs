@@ -9,16 +9,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-tokio::task_local! {
-    /// Broker clients are called through released signatures, which can't pass this on.
-    static CURRENT: QueueTime;
-}
-
 /// The time during which any of a call's requests has waited.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct QueueTime(Arc<Mutex<State>>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     /// The total of the periods that have ended.
     ended: Duration,
@@ -60,16 +55,6 @@ impl QueueTime {
         let _waiting = Waiting(self);
         wait.await
     }
-
-    /// Runs `work`, and counts the waits in it that use [`count`].
-    pub fn scope<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
-        CURRENT.scope(self.clone(), work)
-    }
-}
-
-/// Runs `wait`, and counts its duration for the enclosing [`QueueTime::scope`], if there is one.
-pub async fn count<T>(wait: impl Future<Output = T>) -> T {
-    CURRENT.try_with(QueueTime::clone).unwrap_or_default().count(wait).await
 }
 
 impl Drop for Waiting<'_> {
@@ -96,13 +81,10 @@ mod tests {
     async fn overlapping_waits_count_once_and_other_work_does_not_count() {
         let time = QueueTime::default();
 
-        time.scope(async {
-            tokio::join!(count(sleep(2 * SECOND)), count(sleep(3 * SECOND)));
-            sleep(10 * SECOND).await;
-            timeout(SECOND, count(sleep(5 * SECOND))).await.unwrap_err();
-            sleep(10 * SECOND).await;
-        })
-        .await;
+        tokio::join!(time.count(sleep(2 * SECOND)), time.count(sleep(3 * SECOND)));
+        sleep(10 * SECOND).await;
+        timeout(SECOND, time.count(sleep(5 * SECOND))).await.unwrap_err();
+        sleep(10 * SECOND).await;
 
         assert_eq!(time.total(), 4 * SECOND);
     }

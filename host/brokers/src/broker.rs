@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::error::BrokerError;
 use super::link::{Link, State};
 use super::mail::Mail;
-use super::message::{Outgoing, SendError};
+use super::message::Outgoing;
 use super::options::{BrokerOptions, Protocol};
 use super::redis_write::RedisWrite;
 use super::route::Route;
@@ -60,7 +60,7 @@ pub struct BrokerInfo {
 
 impl Outgoing {
     /// Refuses a message that the protocol cannot carry.
-    pub fn check(&self, protocol: Protocol) -> Result<(), SendError> {
+    pub fn check(&self, protocol: Protocol) -> Result<(), BrokerError> {
         if protocol == Protocol::Smtp {
             Mail::of(self)?;
         }
@@ -106,14 +106,14 @@ impl Broker {
     }
 
     /// Sends one message, and returns when the broker has confirmed it.
-    pub async fn deliver(&self, message: &Outgoing) -> Result<(), BrokerError> {
+    pub async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let started = Instant::now();
         let sent = self.try_send(message).await;
         self.record_result(sent, started.elapsed())
     }
 
     /// Sends many messages without waiting in between. Returns a result for each, in their order.
-    pub async fn deliver_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
+    pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let started = Instant::now();
         let mut results: Vec<_> =
             messages.iter().map(|message| self.check_message(message)).collect();
@@ -140,7 +140,7 @@ impl Broker {
         took: Duration,
     ) -> Result<(), BrokerError> {
         if let Err(error) = sent {
-            sends_counter(&self.name, SendError::from(error.clone()).kind()).increment(1);
+            sends_counter(&self.name, error.kind()).increment(1);
             self.failed.fetch_add(1, Ordering::Relaxed);
             *self.last_error.lock() = Some(redact::text(&error.to_string()).into_owned());
             return Err(error.at(format_args!("broker {:?}", self.name)));
@@ -167,7 +167,7 @@ impl Broker {
         message.check(*protocol)?;
         let is_forbidden =
             |name: &&String| !destinations.iter().any(|pattern| pattern.matches(name));
-        let forbidden = match RedisWrite::is_marked(message) {
+        let forbidden = match message.is_commands {
             true => RedisWrite::parse(message.body())?.keys.keys().find(is_forbidden).cloned(),
             false => Some(&message.destination).filter(is_forbidden).cloned(),
         };

@@ -5,9 +5,7 @@ use std::fmt::Display;
 use outboxd_core::pacing::Reply;
 use outboxd_core::safe_text;
 
-use crate::message::SendError;
-
-/// The error of a broker's client. Plugins get it as a [`SendError`], which has fewer variants.
+/// The error of a broker's client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BrokerError {
     /// A grant, a privilege or the destination is missing. An operator can fix that.
@@ -37,9 +35,14 @@ pub enum BrokerError {
 }
 
 impl BrokerError {
-    #[cfg(test)]
-    pub(crate) fn kind(&self) -> &'static str {
-        SendError::from(self.clone()).kind()
+    /// Returns the name that the plugin contract and the metrics have for this kind of error.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Denied(_) | Self::LoginRejected(_) => "denied",
+            Self::Refused(_) => "refused",
+            Self::Unavailable(_) | Self::Throttled(_) | Self::LoginDeferred(_) => "unavailable",
+            Self::Unknown(_) | Self::Busy(_) => "unknown",
+        }
     }
 
     pub(crate) fn login_refused(why: impl Display) -> BrokerError {
@@ -54,7 +57,7 @@ impl BrokerError {
         matches!(self, Self::LoginRejected(_))
     }
 
-    pub(crate) fn is_unavailable(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Throttled(_) | Self::LoginDeferred(_))
     }
 
@@ -93,30 +96,6 @@ impl BrokerError {
         | Self::Busy(why)) = &mut self;
         *why = reword(why);
         self
-    }
-}
-
-impl From<SendError> for BrokerError {
-    fn from(error: SendError) -> BrokerError {
-        match error {
-            SendError::Denied(why) => BrokerError::Denied(why),
-            SendError::Refused(why) => BrokerError::Refused(why),
-            SendError::Unavailable(why) => BrokerError::Unavailable(why),
-            SendError::Unknown(why) => BrokerError::Unknown(why),
-        }
-    }
-}
-
-impl From<BrokerError> for SendError {
-    fn from(error: BrokerError) -> SendError {
-        match error {
-            BrokerError::Denied(why) | BrokerError::LoginRejected(why) => SendError::Denied(why),
-            BrokerError::Refused(why) => SendError::Refused(why),
-            BrokerError::Unavailable(why)
-            | BrokerError::Throttled(why)
-            | BrokerError::LoginDeferred(why) => SendError::Unavailable(why),
-            BrokerError::Unknown(why) | BrokerError::Busy(why) => SendError::Unknown(why),
-        }
     }
 }
 

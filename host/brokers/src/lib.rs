@@ -29,9 +29,7 @@
 
 mod broker;
 mod clients;
-mod compat;
 mod connection;
-pub mod duplicates;
 mod error;
 pub mod fuzzing;
 mod kafka_properties;
@@ -58,11 +56,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use broker::{Broker, BrokerInfo};
-pub use clients::connect as open_connection;
-pub use compat::{Connection, Pending, connect};
+pub use clients::connect;
+pub use connection::{Connection, Pending};
 pub use error::BrokerError;
 pub use kafka_properties::check_kafka_property;
-pub use message::{Dedup, Outgoing, SendError};
+pub use message::{Dedup, Feedback, Outgoing};
 pub use options::{
     BrokerOptions, KafkaOptions, Login, LoginFile, LoginPart, NatsOptions, Protocol, RedisOptions,
     Server, SmtpOptions,

@@ -3,12 +3,16 @@
 
 use std::borrow::Cow;
 
+use crate::BrokerError;
 use bytes::Bytes;
+use outboxd_base::queue_time::QueueTime;
 use outboxd_core::safe_text;
+use parking_lot::Mutex;
+use std::collections::HashSet;
+use std::sync::Arc;
 
 use super::kafka_record::{OPTION_PREFIX, Record};
 use super::options::Protocol;
-use super::redis_write::RedisWrite;
 
 /// The longest destination, ID and header name, in bytes. AMQP has no room for more.
 const NAME_BYTES_MAX: usize = 255;
@@ -21,7 +25,7 @@ const HEADERS_MAX: usize = 100;
 const HEADER_BYTES_MAX: usize = 60 << 10;
 
 /// A message for a broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Outgoing {
     pub destination: String,
     pub key: Option<String>,
@@ -31,6 +35,17 @@ pub struct Outgoing {
     /// `None` is a tombstone on Kafka, and an empty body on other brokers.
     pub body: Option<Bytes>,
     pub dedup: Dedup,
+    /// Whether the body is a list of commands for Redis.
+    pub is_commands: bool,
+    pub feedback: Option<Arc<Feedback>>,
+}
+
+/// What a broker's client tells a call about its sends, apart from their results.
+#[derive(Debug)]
+pub struct Feedback {
+    pub queue_time: QueueTime,
+    /// The IDs of the confirmed messages that the broker has skipped as duplicates.
+    pub duplicates: Mutex<HashSet<String>>,
 }
 
 /// Why NATS or Redis must store a message although it may know its ID.
@@ -40,40 +55,6 @@ pub struct Dedup {
     pub replay: Option<String>,
     /// The call has deleted a key that these commands write, and so undone their earlier run.
     pub is_undone: bool,
-}
-
-/// The reason why a broker did not confirm a message.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
-    /// A grant, a privilege or the destination is missing. An operator can fix that.
-    #[error("{0}")]
-    Denied(String),
-    /// The message itself is invalid, so a retry would fail too.
-    #[error("{0}")]
-    Refused(String),
-    /// The message was certainly not stored.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The message may or may not have been stored.
-    #[error("{0}")]
-    Unknown(String),
-}
-
-impl SendError {
-    /// The variant's name, as it appears in the plugin contract and in metrics.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            SendError::Denied(_) => "denied",
-            SendError::Refused(_) => "refused",
-            SendError::Unavailable(_) => "unavailable",
-            SendError::Unknown(_) => "unknown",
-        }
-    }
-
-    /// Prefixes the error's text with where it occurred, such as the name of a broker or a server.
-    pub fn at(self, place: impl std::fmt::Display) -> SendError {
-        crate::BrokerError::from(self).at(place).into()
-    }
 }
 
 impl Outgoing {
@@ -89,6 +70,25 @@ impl Outgoing {
         }
     }
 
+    #[cfg(any(feature = "nats", feature = "redis"))]
+    pub(crate) fn note_duplicate(&self) {
+        if let Some(feedback) = &self.feedback {
+            feedback.duplicates.lock().insert(self.id.clone());
+        }
+    }
+
+    /// Returns whether the broker has skipped the last send of this message as a duplicate.
+    pub fn take_duplicate(&self) -> bool {
+        self.feedback.as_ref().is_some_and(|feedback| feedback.duplicates.lock().remove(&self.id))
+    }
+
+    /// Returns what measures this message's waits inside outboxd.
+    pub(crate) fn queue_time(&self) -> QueueTime {
+        self.feedback
+            .as_ref()
+            .map_or_else(QueueTime::default, |feedback| feedback.queue_time.clone())
+    }
+
     /// The bytes of key and headers.
     pub fn header_bytes(&self) -> usize {
         let headers: usize =
@@ -97,12 +97,12 @@ impl Outgoing {
     }
 
     /// The part of [`Outgoing::check`] that looks at destination, ID and headers.
-    pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), SendError> {
-        if RedisWrite::is_marked(self) {
+    pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), BrokerError> {
+        if self.is_commands {
             return match protocol {
                 Protocol::Redis if (1..=NAME_BYTES_MAX).contains(&self.id.len()) => Ok(()),
                 Protocol::Redis => refuse("id", &self.id, "must have 1 to 255 bytes"),
-                _ => Err(SendError::Denied("it is not Redis, so it takes no commands".into())),
+                _ => Err(BrokerError::Denied("it is not Redis, so it takes no commands".into())),
             };
         }
         if self.headers.len() > HEADERS_MAX || self.header_bytes() > HEADER_BYTES_MAX {
@@ -110,7 +110,7 @@ impl Outgoing {
             let why = format!(
                 "a message has at most {HEADERS_MAX} headers, and {kib} KiB of key and headers"
             );
-            return Err(SendError::Refused(why));
+            return Err(BrokerError::Refused(why));
         }
         let header_names = self.headers.iter().map(|(name, _)| ("header name", name));
         for (what, name) in
@@ -143,7 +143,7 @@ impl Outgoing {
         }
     }
 
-    fn check_amqp_properties(&self) -> Result<(), SendError> {
+    fn check_amqp_properties(&self) -> Result<(), BrokerError> {
         for (name, value) in &self.headers {
             if let Some(rule) =
                 AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value))
@@ -154,7 +154,7 @@ impl Outgoing {
         Ok(())
     }
 
-    fn check_nats_headers(&self) -> Result<(), SendError> {
+    fn check_nats_headers(&self) -> Result<(), BrokerError> {
         for (name, value) in self.wire_headers(Protocol::Nats) {
             let is_valid_name = name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':');
             if !is_valid_name || value.contains(['\r', '\n']) {
@@ -208,8 +208,8 @@ impl Outgoing {
 }
 
 /// Fails with an error such as `destination "a b" is not a valid Kafka topic`.
-fn refuse(what: &str, text: &str, rule: &str) -> Result<(), SendError> {
-    Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
+fn refuse(what: &str, text: &str, rule: &str) -> Result<(), BrokerError> {
+    Err(BrokerError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
 }
 
 /// A message property of RabbitMQ. The plugin contract has no field for it, so it travels as the

@@ -8,16 +8,12 @@ use std::collections::BTreeMap;
 use outboxd_core::one_line;
 use serde::Deserialize;
 
-use crate::message::{Outgoing, SendError};
+use crate::BrokerError;
 use crate::surrogates::well_formed;
 
 /// A plugin sends commands to its broker's name with this suffix. Unlike a header or a destination,
 /// that name never comes from a producer, and no grant for streams covers it.
 pub const BROKER_SUFFIX: &str = ":commands";
-
-/// The released [`Outgoing`] can't get a field, so the host marks commands with this header. No
-/// plugin may send it.
-const MARKER: &str = "\0commands";
 
 /// Every deduplication key contains this.
 const RESERVED: &str = ":outboxd:";
@@ -37,19 +33,10 @@ pub struct RedisWrite {
 }
 
 impl RedisWrite {
-    pub fn is_marked(message: &Outgoing) -> bool {
-        message.headers.iter().any(|(name, _)| name == MARKER)
-    }
-
-    /// Makes the message's body count as commands.
-    pub fn mark(message: &mut Outgoing) {
-        message.headers = vec![(MARKER.into(), String::new())];
-    }
-
-    pub fn parse(body: &[u8]) -> Result<RedisWrite, SendError> {
+    pub fn parse(body: &[u8]) -> Result<RedisWrite, BrokerError> {
         let parsed = serde_json::from_slice(&well_formed(body)).map_err(|error| error.to_string());
         parsed.and_then(RedisWrite::checked).map_err(|why| {
-            SendError::Refused(format!(
+            BrokerError::Refused(format!(
                 "invalid commands for Redis: {}; see docs/reference/redis.md",
                 one_line(&why, 300)
             ))

@@ -11,7 +11,6 @@ use secrecy::SecretString;
 use tokio::time::timeout;
 
 use super::error::BrokerError;
-use super::message::SendError;
 use super::options::{BrokerOptions, Protocol, Server};
 use super::tls::{Tls, TlsFiles, reword_certificate_errors};
 use super::token::Token;
@@ -122,8 +121,8 @@ impl Route {
 
     /// Reads the certificates again, so that a new connection uses renewed ones. Returns `None` if
     /// connections are not encrypted.
-    pub fn tls(&self) -> Result<Option<Tls>, SendError> {
-        self.options.tls.as_ref().map(TlsFiles::read).transpose().map_err(SendError::Denied)
+    pub fn tls(&self) -> Result<Option<Tls>, BrokerError> {
+        self.options.tls.as_ref().map(TlsFiles::read).transpose().map_err(BrokerError::Denied)
     }
 }
 

@@ -124,7 +124,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::{Overrides, Purpose, resolve_settings};
+    use crate::{Overrides, Purpose, resolve};
 
     const APPLICATION: &str = "postgresql://app:canary@db:5432/shop?sslmode=require";
 
@@ -143,10 +143,9 @@ mod tests {
         ] {
             let file = Some((Path::new("outboxd.toml"), line));
 
-            let resolved =
-                resolve_settings(file, Overrides::default(), &environment, Purpose::Outbox);
+            let resolved = resolve(file, Overrides::default(), &environment, Purpose::Outbox);
 
-            let database = resolved.map(|all| all.config.database);
+            let database = resolved.map(|all| all.database);
             assert_eq!(database.as_deref().ok(), expected, "{line}");
             assert!(!format!("{:?}", database.err()).contains("canary"));
         }
@@ -166,9 +165,9 @@ mod tests {
             let text = format!("database = 'postgres://{in_file}'");
             let file = Some((Path::new("outboxd.toml"), &*text));
 
-            let all = resolve_settings(file, Overrides::default(), &environment, Purpose::Outbox);
+            let all = resolve(file, Overrides::default(), &environment, Purpose::Outbox);
 
-            assert_eq!(all.unwrap().config.database, format!("postgres://{expected}"));
+            assert_eq!(all.unwrap().database, format!("postgres://{expected}"));
         }
     }
 }

@@ -12,9 +12,6 @@ pub fn canonical_name(url: &str) -> String {
     format!("sqlite:{absolute}")
 }
 
-/// The released name of [`canonical_name`].
-pub use self::canonical_name as whole_name;
-
 /// Replaces the passwords in a database URL with `…`, so that it can be shown.
 pub fn without_password(url: &str) -> String {
     let mut shown = String::new();

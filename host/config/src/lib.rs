@@ -6,7 +6,6 @@
 
 mod admin;
 mod brokers;
-mod compat;
 mod credentials;
 mod database_choice;
 pub mod database_name;
@@ -38,7 +37,9 @@ use std::time::Duration;
 use outboxd_brokers::BrokerOptions;
 use outboxd_core::RetryPolicy;
 use outboxd_core::retention::TopicRetention;
+use outboxd_egress::PluginSettings;
 use outboxd_egress::{Credentials, Proxies, TlsRoots};
+use outboxd_plugin::ManifestRules;
 use outboxd_plugin::{Ceiling, Pooling, Secrets, Trust, Watch};
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
@@ -47,7 +48,6 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 /// The database URL that is used if no setting names one.
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
-pub use compat::resolve;
 pub use environment::Environment;
 pub use error::WrongSettings;
 pub use limits::LimitConfig;
@@ -55,24 +55,10 @@ pub use outboxes::{
     Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode,
     OUTBOX_DEFAULT, OutboxConfig, OutboxSource,
 };
-pub use resolve::resolve_settings;
-pub use resolve::{Overrides, Purpose};
+pub use resolve::{Overrides, Purpose, resolve};
 pub use secret::SecretFiles;
 pub use server_credentials::DatabaseCredential;
 pub use source::Source;
-
-/// The whole configuration. [`Config`] is released and cannot grow, so new settings go here.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    pub config: Config,
-    /// The limits that all relays share, by name.
-    pub limits: BTreeMap<String, LimitConfig>,
-    pub topic_retention: TopicRetention,
-    /// How often a busy relay saves results and claims messages.
-    pub round_interval: Duration,
-    /// The number of threads for plugins. `None` leaves it to the machine's limits.
-    pub threads: Option<usize>,
-}
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.
 #[derive(Clone, Debug)]
@@ -135,11 +121,16 @@ pub struct Config {
     /// Whether memory for plugins' instances is reserved at startup, so that they start faster.
     pub pooling: Pooling,
     pub relay: RelayOptions,
+    /// The number of threads for plugins. `None` leaves it to the machine's limits.
+    pub threads: Option<usize>,
+    /// The limits that all relays share, by name.
+    pub limits: BTreeMap<String, LimitConfig>,
     /// Whether a publish wakes this relay. Default: yes. Without it a message waits for the next
     /// poll.
     pub notify: Notify,
     pub retry: RetryPolicy,
     pub retention: Retention,
+    pub topic_retention: TopicRetention,
     /// Whether `retention.delivered` is written down, rather than the default.
     pub has_chosen_retention: bool,
     /// `[sandbox]`: the global allowlist and limits, which no manifest can exceed.
@@ -149,6 +140,7 @@ pub struct Config {
     /// The proxy for HTTP requests. Default: none.
     pub proxies: Arc<Proxies>,
     pub secrets: Secrets,
+    pub plugin_settings: Arc<PluginSettings>,
     /// The secrets that come from files, which a running relay reads again.
     pub secret_files: SecretFiles,
     pub credentials: Credentials,
@@ -159,8 +151,12 @@ pub struct Config {
 }
 
 impl Config {
-    pub fn plugin_settings(&self) -> &outboxd_egress::PluginSettings {
-        self.secrets.plugin_settings()
+    pub fn manifest_rules(&self) -> ManifestRules {
+        ManifestRules {
+            ceiling: self.ceiling.clone(),
+            default_retry: self.retry.clone(),
+            settings: self.plugin_settings.clone(),
+        }
     }
 
     /// The outbox that the top-level settings describe. It is in use only if `outboxes` is empty.

@@ -133,15 +133,15 @@ impl Storage<'_> {
 mod tests {
     use std::path::Path;
 
-    use crate::{Environment, Overrides, Purpose, Settings, print, resolve_settings};
+    use crate::{Config, Environment, Overrides, Purpose, print, resolve};
 
     const OUTBOXES: &str = "[outboxes]\neu.database = 'sqlite:eu.db'\n\
     shop = { database = 'postgres://coordinator/shop', citus.colocate_with = 'orders' }\n\
     tenants = { database = 'sqlite:{name}.db', discover = { database = 'sqlite:all.db', query = 'select 1' } }";
 
-    fn read(text: &str, outbox: Option<&str>) -> Result<Settings, Vec<String>> {
+    fn read(text: &str, outbox: Option<&str>) -> Result<Config, Vec<String>> {
         let overrides = Overrides { outbox: outbox.map(Into::into), ..Overrides::default() };
-        resolve_settings(
+        resolve(
             Some((Path::new("outboxd.toml"), text)),
             overrides,
             &Environment::default(),

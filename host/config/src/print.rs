@@ -15,26 +15,18 @@ use super::database_name::without_password;
 use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 
 /// Formats all settings: those of [`configuration`], then `[retention.topics]` and `[limits]`.
-pub fn settings(settings: &super::Settings) -> String {
-    let mut lines = Vec::new();
-    let round_interval = format!("round_interval = {}", quoted_duration(settings.round_interval));
-    let threads = settings.threads.map_or(quoted("auto"), |threads| threads.to_string());
-    lines.push(
-        configuration_with(&settings.config, vec![round_interval, format!("threads = {threads}")])
-            + &super::topic_retention::to_toml(&settings.topic_retention),
-    );
-    lines.extend(settings.limits.iter().flat_map(|(name, config)| limit_lines(name, config)));
+pub fn settings(config: &Config) -> String {
+    let mut lines =
+        vec![configuration(config) + &super::topic_retention::to_toml(&config.topic_retention)];
+    lines.extend(config.limits.iter().flat_map(|(name, limit)| limit_lines(name, limit)));
     lines.join("\n")
 }
 
-/// Formats the top-level keys and the sections that [`Config`] holds.
+/// Formats the top-level keys, and the sections except those that a reload replaces as a whole.
 pub fn configuration(config: &Config) -> String {
-    configuration_with(config, vec![])
-}
-
-/// Like [`configuration`], with more lines in `[relay]`.
-fn configuration_with(config: &Config, relay_lines: Vec<String>) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
+    let number_or_auto =
+        |number: Option<usize>| number.map_or(quoted("auto"), |number| number.to_string());
     // With `[outboxes]`, the database's keys are printed in each entry instead of at the top.
     let has_outboxes = !config.outboxes.is_empty();
     let mut lines = if has_outboxes { vec![] } else { location_lines(&config.single_outbox()) };
@@ -85,14 +77,10 @@ fn configuration_with(config: &Config, relay_lines: Vec<String>) -> String {
         format!("pooling = {}", quoted(pooling)),
         String::new(),
         "[relay]".into(),
-        format!(
-            "concurrency = {}",
-            if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }
-        ),
+        format!("concurrency = {}", number_or_auto(relay.concurrency.fixed())),
         format!("poll_interval = {}", quoted_duration(relay.poll_interval)),
-    ]);
-    lines.extend(relay_lines);
-    lines.extend([
+        format!("round_interval = {}", quoted_duration(relay.round_interval)),
+        format!("threads = {}", number_or_auto(config.threads)),
         format!("lease = {}", quoted_duration(relay.lease)),
         format!("grace = {}", quoted_duration(relay.grace)),
         format!("notify = {}", config.notify == Notify::Listen),
@@ -164,8 +152,7 @@ fn configuration_with(config: &Config, relay_lines: Vec<String>) -> String {
     // The overrides' values are not shown, because a URL among them may be a credential.
     lines.extend(
         config
-            .secrets
-            .plugin_settings()
+            .plugin_settings
             .overrides
             .keys()
             .map(|name| format!("# overrides of plugin {}: set", quoted(name))),

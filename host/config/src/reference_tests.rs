@@ -11,7 +11,7 @@ use outboxd_base::toml_reader::ConfigError;
 use outboxd_core::RetryPolicy;
 use outboxd_plugin::{Ceiling, Manifest};
 
-use super::{Environment, Overrides, Purpose, resolve_settings};
+use super::{Environment, Overrides, Purpose, resolve};
 
 const CONFIGURATION: &str = include_str!("../../../docs/reference/configuration.md");
 const MANIFEST: &str = include_str!("../../../docs/reference/manifest.md");
@@ -30,9 +30,9 @@ fn example_files() -> [(&'static str, Parse); 2] {
 fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
     let file = Some((Path::new("outboxd.toml"), text));
     let mut settings =
-        resolve_settings(file, Overrides::default(), &Environment::default(), Purpose::Plugins)?;
+        resolve(file, Overrides::default(), &Environment::default(), Purpose::Plugins)?;
     // This only says whether the file has the line.
-    settings.config.has_chosen_retention = false;
+    settings.has_chosen_retention = false;
     Ok(format!("{settings:#?}"))
 }
 

@@ -12,6 +12,7 @@ use outboxd_base::toml_reader::{ConfigError, Reader};
 use outboxd_core::{Backoff, PAYLOAD_BYTES_MAX_DEFAULT, RetryPolicy};
 use outboxd_egress::Credentials;
 use outboxd_plugin::{Pooling, Watch};
+use outboxd_relay::delivery::Concurrency;
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
@@ -25,8 +26,8 @@ use super::secret::{
 };
 use super::server_credentials::DefinedCredentials;
 use super::{
-    Config, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
-    plugin_overrides, proxy, sandbox, topic_retention, trust,
+    Config, MigrateMode, Source, admin, brokers, credentials, limits, outboxes, plugin_overrides,
+    proxy, sandbox, topic_retention, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -54,18 +55,18 @@ pub enum Purpose {
 /// show.
 ///
 /// A value whose name ends in `_from` says where a setting came from, as in `outboxd.toml:3`.
-pub fn resolve_settings(
+pub fn resolve(
     file: Option<(&Path, &str)>,
     overrides: Overrides,
     environment: &Environment,
     purpose: Purpose,
-) -> Result<Settings, Vec<ConfigError>> {
+) -> Result<Config, Vec<ConfigError>> {
     let reader = match file {
         Some((path, text)) => Reader::parse(&path.display().to_string(), text)?,
         None => Reader::empty("outboxd"),
     };
 
-    // `outboxd init` used to write this line. Another value asks for defaults that no longer exist.
+    // This line is valid, and selects nothing.
     if let Some(version) = reader.string("defaults").filter(|version| version != "0.7") {
         let why = format!(
             "{version:?} is not supported, because there is one set of defaults; remove this line, after reading docs/guides/upgrading.md"
@@ -114,9 +115,8 @@ pub fn resolve_settings(
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
     let plugin_settings =
         plugin_overrides::read(&reader.section("plugin"), environment, read_secret);
-    let secrets = secrets
-        .with_readable(sandbox_section.strings("read_secrets").unwrap_or_default())
-        .with_plugin_settings(plugin_settings);
+    let secrets =
+        secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
     // A running relay reads these files again.
     let secret_files =
         SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
@@ -184,6 +184,9 @@ pub fn resolve_settings(
             _ => Pooling::Auto,
         },
         relay: relay(&relay_section),
+        threads: number_or_auto(&relay_section, "threads", 1..=1024),
+        limits: Default::default(),
+        topic_retention: Default::default(),
         notify: if relay_section.bool("notify").unwrap_or(true) {
             Notify::Listen
         } else {
@@ -197,6 +200,7 @@ pub fn resolve_settings(
         roots,
         proxies,
         secrets,
+        plugin_settings: Arc::new(plugin_settings),
         secret_files,
         credentials: credentials.clone(),
         environment: environment
@@ -217,14 +221,13 @@ pub fn resolve_settings(
         selected,
     };
     config.outboxes = outboxes::outboxes(&reader, &outboxes_context);
-    let topic_retention =
+    config.topic_retention =
         topic_retention::read(&reader.section("retention").section("topics"), config.retention);
-    let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
-    let round_interval = round_interval(&relay_section, &config.relay);
-    let threads = number_or_auto(&relay_section, "threads", 1..=1024);
+    config.limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
+
     // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
-    Ok(Settings { config, limits, topic_retention, round_interval, threads })
+    Ok(config)
 }
 
 fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAddr> {
@@ -245,26 +248,25 @@ fn relay(reader: &Reader) -> RelayOptions {
     let defaults = RelayOptions::default();
     let options = RelayOptions {
         concurrency: number_or_auto(reader, "concurrency", 1..=10_000)
-            .unwrap_or(RelayOptions::AUTOMATIC),
+            .map_or(defaults.concurrency, Concurrency::Fixed),
         poll_interval: positive_duration(reader, "poll_interval").unwrap_or(defaults.poll_interval),
         lease: positive_duration(reader, "lease").unwrap_or(defaults.lease),
         grace: reader.duration("grace").unwrap_or(defaults.grace),
         max_lapses: integer(reader, "max_lapses", 2..=1000)
             .map_or(defaults.max_lapses, |n| n as u32),
-        places_per_call: defaults.places_per_call,
+        ..defaults
     };
     if options.lease < Duration::from_secs(1) {
         reader.error("lease", "must be at least 1s, since it is renewed three times in its length");
     }
-    options
+    RelayOptions { round_interval: round_interval(reader, &options), ..options }
 }
 
 fn round_interval(reader: &Reader, relay: &RelayOptions) -> Duration {
-    const DEFAULT: Duration = Duration::from_millis(50);
     const MIN: Duration = Duration::from_millis(5);
     let Some(interval) = reader.duration("round_interval") else {
         // A busy relay should not poll less often than a quiet one.
-        return DEFAULT.min(relay.poll_interval).max(MIN);
+        return relay.round_interval.min(relay.poll_interval).max(MIN);
     };
     // A result's lease is not renewed while it waits for a round.
     if interval < MIN || interval > relay.lease / 10 {
@@ -359,25 +361,21 @@ mod tests {
 
     #[test]
     fn the_defaults_key_selects_nothing_and_a_setting_wins() {
-        let automatic = RelayOptions::AUTOMATIC;
+        let automatic = Concurrency::AUTOMATIC;
         for (text, concurrency, round_ms) in [
             ("", automatic, 50),
             ("defaults = '0.7'", automatic, 50),
-            ("relay = { concurrency = 8, round_interval = '1s' }", 8, 1000),
+            ("relay = { concurrency = 8, round_interval = '1s' }", Concurrency::Fixed(8), 1000),
             ("relay.poll_interval = '20ms'", automatic, 20),
         ] {
             let file = Some((Path::new("outboxd.toml"), text));
 
-            let settings = resolve_settings(
-                file,
-                Overrides::default(),
-                &Environment::default(),
-                Purpose::Plugins,
-            )
-            .expect("valid");
+            let settings =
+                resolve(file, Overrides::default(), &Environment::default(), Purpose::Plugins)
+                    .expect("valid");
 
-            assert_eq!(settings.config.relay.concurrency, concurrency, "{text}");
-            assert_eq!(settings.round_interval.as_millis(), round_ms, "{text}");
+            assert_eq!(settings.relay.concurrency, concurrency, "{text}");
+            assert_eq!(settings.relay.round_interval.as_millis(), round_ms, "{text}");
         }
     }
 

@@ -78,7 +78,7 @@ pub struct Claim {
     pub replay: Option<String>,
 }
 
-/// Identifies a lease that a relay holds on a message. It is unrelated to the state `held`.
+/// Identifies a lease that a relay holds on a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
     pub id: MessageId,

@@ -5,8 +5,8 @@
 //! is *in doubt* if its call fails after a write that may have arrived, or if its lease expires.
 //!
 //! Such a message is stored as a dead letter with the reason `exhausted` and an error that begins
-//! with a fixed prefix. It has no reason of its own, because [`Reason`] is released and can't grow.
-//! A handler can't forge the combination, since it can't cause the reason `exhausted`.
+//! with a fixed prefix. A handler can't forge the combination, since it can't cause the reason
+//! `exhausted`.
 
 use crate::{Outcome, Reason};
 

@@ -1,7 +1,7 @@
 //! Decides when a key is paused: for its rate limit, because the plugin or the target asks for it,
 //! or because its circuit breaker opens.
 //!
-//! Some released names, such as [`Target::AsksForRest`], call a pause a "rest".
+//! Some names, such as [`Target::AsksForRest`], call a pause a "rest".
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Assigns a key's slots to its messages, in topics that are ordered or limited by key. A message
-//! needs one of its key's slots to be claimed. The schema and the released names call a slot a
+//! needs one of its key's slots to be claimed. The schema and some names call a slot a
 //! "turn". The messages that have a slot are the key's *occupants*.
 //!
 //! - An *ordered* key has one slot. The head of its queue holds that slot until the message is

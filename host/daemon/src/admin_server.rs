@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_admin::{Admin, FleetAdmin, Outboxes, RelayInfo};
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_brokers::Brokers;
 use outboxd_plugin::{Candidates, PluginInfo};
 use secrecy::SecretString;
@@ -92,7 +92,7 @@ impl AdminServer {
     /// Replaces the startup routes by `router`, which includes the admin UI and the API.
     pub fn enable_routes(&self, config: &Config, router: Router, loading: Loading) {
         let mut router = router.layer(from_fn_with_state(loading, wait_for_plugins));
-        if config.plugin_settings().capture.is_some() {
+        if config.plugin_settings.capture.is_some() {
             router = router.layer(axum::Extension(outboxd_admin::Capturing));
         }
         if self.generated_token.is_some() {
@@ -138,7 +138,7 @@ pub struct SharedAdminState {
     /// The plugin files that a dry run can load.
     candidates: Arc<Candidates>,
     /// Looks up which plugin handles a topic.
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
     brokers: Brokers,
 }

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::plugins::Plugins;
 use outboxd_brokers::Brokers;
 use outboxd_core::Jitter;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_core::machine::Constraint;
 use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions, SandboxOptions};
-use outboxd_relay::delivery::{Dispatcher, Settings};
+use outboxd_relay::delivery::{Dispatcher, RelayOptions};
 use outboxd_store::Store;
 use tracing::{info, warn};
 
@@ -34,7 +34,7 @@ pub struct Delivery {
     pub loading: Loading,
     pub dispatcher: Arc<Dispatcher>,
     /// The same dispatcher, for code that only looks up routes.
-    pub handlers: Arc<dyn Handlers>,
+    pub handlers: Arc<dyn Plugins>,
     pub brokers: Brokers,
     /// The addresses of all outboxes' databases. Plugins are not allowed to connect to them.
     pub databases: SeenAddresses,
@@ -49,14 +49,13 @@ impl Delivery {
     /// database privilege that is missing. With several outboxes, that check is skipped.
     pub fn prepare(
         config: &Config,
-        round_interval: Duration,
-        threads: Option<usize>,
+
         store: Option<&Store>,
         admin_address: Option<SocketAddr>,
         required: RequiredPlugins,
     ) -> anyhow::Result<Delivery> {
         warn_about_settings(config);
-        let budget = budget(config, threads);
+        let budget = budget(config);
         info!("this machine has {budget}");
         for Constraint { found, advice, is_exceeded } in budget.constraints() {
             if is_exceeded {
@@ -69,7 +68,11 @@ impl Delivery {
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
         let options =
             plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
-        let sandbox = SandboxOptions { slots: budget.calls.value, threads, ..options.sandbox };
+        let sandbox = SandboxOptions {
+            slots: budget.calls.value,
+            threads: config.threads,
+            ..options.sandbox
+        };
         let options =
             PluginOptions { missing_insert: store.map(missing_insert), sandbox, ..options };
         let brokers = options.sandbox.brokers.clone();
@@ -78,10 +81,11 @@ impl Delivery {
 
         // Build the dispatcher that calls the plugins.
         let relay = relay_options(config);
-        if relay.concurrency < config.relay.concurrency {
+        if relay.concurrency != config.relay.concurrency {
             warn!(
                 "relay.concurrency is {}, but the sandbox's pool has room for {} calls; run more relays, or set pooling = \"off\"",
-                config.relay.concurrency, relay.concurrency
+                config.relay.concurrency.calls_max(),
+                relay.concurrency.calls_max()
             );
         }
         let handlers = plugins.handlers();
@@ -93,9 +97,9 @@ impl Delivery {
             None => handlers,
         };
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
-        let settings = Settings { round_interval, ..relay.settings(budget.calls.value) };
-        // `adapt` converts the public `Handlers` trait to the one that the relay uses internally.
-        let dispatcher = Dispatcher::new(adapt(handlers), settings, draw_jitter);
+        let settings =
+            RelayOptions { concurrency: relay.concurrency.at_most(budget.calls.value), ..relay };
+        let dispatcher = Dispatcher::new(handlers, settings, draw_jitter);
         Ok(Delivery {
             loading: Loading::start(plugins.clone(), required),
             plugins,

@@ -98,7 +98,7 @@ impl EnvironmentGuard {
         EnvironmentGuard {
             store,
             environment: config.environment.clone(),
-            needs_stamp: config.plugin_settings().capture.is_some(),
+            needs_stamp: config.plugin_settings.capture.is_some(),
             siblings: None,
         }
     }

@@ -5,7 +5,6 @@
 //! which `fleet` opens and closes while it runs.
 
 mod admin_server;
-mod compat;
 mod deadlines;
 mod delivery;
 mod discovery;
@@ -52,10 +51,9 @@ use self::reload::{LoadSettings, Reload};
 use self::tasks::Tasks;
 use self::tokens::Tokens;
 use crate::process::systemd;
+use outboxd_config::Config;
 use outboxd_config::database_name::without_password;
-use outboxd_config::{Config, Settings};
 
-pub use compat::{run_all_once, run_once};
 pub use discovery::Watcher;
 pub use open::described;
 pub use options::budget;
@@ -86,7 +84,7 @@ impl Daemon {
     /// available. Returns `None` if `shutdown` comes first. Each SIGHUP calls `load` to read the
     /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
     pub async fn open(
-        Settings { config, limits, topic_retention, round_interval, threads }: Settings,
+        config: Config,
         options: &StoreOptions,
         required: RequiredPlugins,
         load: LoadSettings,
@@ -120,23 +118,17 @@ impl Daemon {
 
         // Start to load the plugins, and apply `[limits]`, which all relays share.
         let admin_address = server.as_ref().map(|server| server.address);
-        let delivery = Delivery::prepare(
-            &config,
-            round_interval,
-            threads,
-            store.as_ref(),
-            admin_address,
-            required,
-        )?;
+        let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
-        shared_limits.apply(&config, &limits);
+        shared_limits.apply(&config, &config.limits);
         delivery.loading.wait_for_first_plugin().await;
 
         // Set up the outboxes. `router` has their admin UI and API, and through `sources` a reload
         // changes the entries of `[outboxes]`.
         let generated_token = server.as_ref().and_then(|server| server.generated_token.clone());
         let tokens = Tokens::new(&config, generated_token);
-        let retention = retention::LiveRetention::new(config.retention, topic_retention);
+        let retention =
+            retention::LiveRetention::new(config.retention, config.topic_retention.clone());
         let admin =
             server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
@@ -199,8 +191,6 @@ impl Daemon {
         let reload = Reload {
             load,
             config,
-            round_interval,
-            threads,
             retention,
             tokens,
             sources,

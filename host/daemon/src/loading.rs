@@ -100,7 +100,7 @@ impl Loading {
         }
         let names = self.plugins.not_live();
         let problem = match names.len() {
-            0 if self.plugins.handlers().plugins() > 0 => return Ok(()),
+            0 if self.plugins.handlers().count() > 0 => return Ok(()),
             0 => "no plugin is loaded".into(),
             1..=NAMES_MAX => format!("these plugins have no live version: {}", names.join(", ")),
             count => format!("{count} plugins have no live version"),

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::convert::identity;
 
 use anyhow::Context as _;
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::Admission;
 use outboxd_relay::delivery::{Relay, Stopped};
@@ -23,12 +23,12 @@ use super::open::open;
 use super::outbox::OpenOutbox;
 use super::tasks::Tasks;
 use crate::process::logging;
-use outboxd_config::Settings;
+use outboxd_config::Config;
 
 /// Delivers what is due, and prints a summary on stderr. A database that is unavailable is an
 /// error.
 pub async fn deliver_once(
-    Settings { config, limits, round_interval, threads, .. }: &Settings,
+    config: &Config,
     options: &StoreOptions,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
@@ -36,16 +36,9 @@ pub async fn deliver_once(
     let store = open(config, options).await?;
     // Start loading the plugins in the background. `run --once` has no admin server.
     let admin_address = None;
-    let mut delivery = Delivery::prepare(
-        config,
-        *round_interval,
-        *threads,
-        Some(&store),
-        admin_address,
-        required,
-    )?;
+    let mut delivery = Delivery::prepare(config, Some(&store), admin_address, required)?;
     let tasks = Tasks::default();
-    delivery.shared_limits(Some(&store), &tasks).apply(config, limits);
+    delivery.shared_limits(Some(&store), &tasks).apply(config, &config.limits);
     // The guard keeps the relay from delivering another environment's outbox.
     let guard = EnvironmentGuard::new(store.admin.clone(), config);
     let outbox_name = None;
@@ -77,7 +70,7 @@ pub async fn deliver_once(
 pub(super) async fn deliver_due(
     outbox: &OpenOutbox,
     relay: &Relay,
-    handlers: &dyn Handlers,
+    handlers: &dyn Plugins,
     loading: &Loading,
     should_publish: impl Fn(&Schedule) -> bool,
     shutdown: &CancellationToken,
@@ -115,7 +108,7 @@ pub(super) async fn deliver_due(
 /// the pause.
 async fn deliver_until_idle(
     relay: &Relay,
-    handlers: &dyn Handlers,
+    handlers: &dyn Plugins,
     admin: &dyn OutboxAdmin,
     shutdown: &CancellationToken,
 ) -> Result<Stopped, OutboxError> {

@@ -107,14 +107,13 @@ pub(crate) fn cache_root() -> PathBuf {
 /// The options of the delivery loop, with no more calls than the sandbox's pool has instances for.
 pub(super) fn relay_options(config: &Config) -> RelayOptions {
     let calls_max = if config.pooling == Pooling::Off { usize::MAX } else { POOLED_CALLS_MAX };
-    RelayOptions { concurrency: config.relay.concurrency.min(calls_max), ..config.relay.clone() }
+    RelayOptions { concurrency: config.relay.concurrency.at_most(calls_max), ..config.relay }
 }
 
 /// Reads the machine's limits, and returns what a relay with these settings uses of them.
-pub fn budget(config: &Config, threads: Option<usize>) -> Budget {
-    let relay = relay_options(config);
-    let calls = (!relay.is_automatic()).then_some(relay.concurrency);
-    Budget::of(platform::machine(), Requested { threads, calls })
+pub fn budget(config: &Config) -> Budget {
+    let calls = relay_options(config).concurrency.fixed();
+    Budget::of(platform::machine(), Requested { threads: config.threads, calls })
 }
 
 /// Options of the sandbox. No plugin can reach `refused_addresses`, which are the database's and
@@ -143,8 +142,9 @@ pub(super) fn plugin_options_with_databases(
         missing_insert: None,
         sandbox: SandboxOptions {
             pooling: config.pooling,
-            slots: relay_options(config).calls_max(),
+            slots: relay_options(config).concurrency.calls_max(),
             secrets: config.secrets.clone(),
+            plugin_settings: config.plugin_settings.clone(),
             credentials: config.credentials.clone(),
             brokers: Brokers::new(broker_routes_with_databases(
                 config,

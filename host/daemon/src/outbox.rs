@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_base::redact;
 use outboxd_config::Config;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
@@ -163,7 +163,7 @@ impl OpenOutbox {
     /// Starts counting, purging and the other maintenance.
     pub fn start_maintenance(&self, tasks: &Tasks, retention: LiveRetention, gauges: Gauges) {
         let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, .. } = self;
-        let handlers: Arc<dyn Handlers> = self.dispatcher.clone();
+        let handlers: Arc<dyn Plugins> = self.dispatcher.clone();
         let cadence = self.cadence_factory();
 
         // Write the counts of attempts, for the charts.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use outboxd_admin::operations::pauses::extend_to_new_topics;
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::TopicPattern;
 use outboxd_store::{OutboxAdmin, OutboxError};
 use parking_lot::Mutex;
@@ -12,13 +12,13 @@ use tracing::warn;
 
 pub struct PluginPauses {
     store: Arc<dyn OutboxAdmin>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     /// The topics of each plugin at the last check.
     checked_topics: Mutex<Vec<(String, Vec<TopicPattern>)>>,
 }
 
 impl PluginPauses {
-    pub fn new(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>) -> Self {
+    pub fn new(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Plugins>) -> Self {
         PluginPauses { store, handlers, checked_topics: Mutex::default() }
     }
 

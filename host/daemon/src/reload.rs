@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::problems::Reports;
-use outboxd_core::retention::TopicRetention;
 use outboxd_plugin::PluginHost;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
@@ -23,17 +22,16 @@ use super::shared_limits::SharedLimits;
 use super::tokens::Tokens;
 use crate::process::systemd;
 use outboxd_config::print::configuration;
-use outboxd_config::{Config, OutboxSource, Settings};
+use outboxd_config::{Config, OutboxSource};
 
 /// Reads the configuration again, with the flags that the relay was started with.
-pub type LoadSettings = Box<dyn Fn() -> anyhow::Result<Settings> + Send + Sync>;
+pub type LoadSettings = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
 
 pub struct Reload {
     pub load: LoadSettings,
     /// Configuration that the relay runs with.
     pub config: Config,
-    pub round_interval: Duration,
-    pub threads: Option<usize>,
+
     pub retention: LiveRetention,
     pub tokens: Tokens,
     /// The entries of `[outboxes]` that are served, if the relay started with any.
@@ -84,23 +82,16 @@ impl Reload {
     /// Applies the configuration file. Fails if it is invalid, or if some of its changes need a
     /// restart.
     fn reload(&mut self) -> Result<(), String> {
-        let Settings { config: loaded, limits, topic_retention, round_interval, threads, .. } =
-            match (self.load)() {
-                Ok(loaded) => loaded,
-                Err(error) => {
-                    let error = format!("{error:#}").replace('\n', "; ");
-                    warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
-                    return Err(format!("the configuration was not reloaded: {error}"));
-                }
-            };
+        let loaded = match (self.load)() {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                let error = format!("{error:#}").replace('\n', "; ");
+                warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
+                return Err(format!("the configuration was not reloaded: {error}"));
+            }
+        };
         self.add_and_remove_outboxes(&loaded);
-        let mut restart_keys = keys_needing_restart(&self.config, &loaded);
-        if round_interval != self.round_interval {
-            restart_keys.push("relay.round_interval".into());
-        }
-        if threads != self.threads {
-            restart_keys.push("relay.threads".into());
-        }
+        let restart_keys = keys_needing_restart(&self.config, &loaded);
         if restart_keys.is_empty() {
             info!("SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded");
         } else {
@@ -110,8 +101,8 @@ impl Reload {
             );
         }
         self.apply_credentials(&loaded);
-        self.apply_retention(&loaded, topic_retention);
-        self.shared_limits.apply(&self.config, &limits);
+        self.apply_retention(&loaded);
+        self.shared_limits.apply(&self.config, &loaded.limits);
         // This comes last, because a new outbox may log in with a new credential.
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
@@ -144,14 +135,14 @@ impl Reload {
         self.tokens.read_only.store(loaded.admin_read_only_token.clone().map(Arc::new));
     }
 
-    fn apply_retention(&mut self, loaded: &Config, topic_retention: TopicRetention) {
+    fn apply_retention(&mut self, loaded: &Config) {
         // Switching to or from deleting delivered messages at once needs a restart, because the
         // store chooses its statements for that at startup.
         if deletes_at_once(&self.config) == deletes_at_once(loaded) {
             self.config.retention.delivered = loaded.retention.delivered;
         }
         self.config.retention.dead = loaded.retention.dead;
-        self.retention.topics.store(Arc::new(topic_retention));
+        self.retention.topics.store(Arc::new(loaded.topic_retention.clone()));
         self.retention.global.store(Arc::new(self.config.retention));
     }
 
@@ -203,7 +194,7 @@ fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
     {
         restart_keys.push("admin_token".to_owned());
     }
-    if running.plugin_settings().overrides != loaded.plugin_settings().overrides {
+    if running.plugin_settings.overrides != loaded.plugin_settings.overrides {
         restart_keys.push("[plugin]".to_owned());
     }
     restart_keys.extend(keys.into_iter().filter(requires_restart).cloned());
@@ -247,7 +238,6 @@ fn values_by_key(config: &Config) -> BTreeMap<String, toml::Value> {
 
 #[cfg(test)]
 mod tests {
-    use outboxd_base::handler::adapt;
     use outboxd_core::Jitter;
     use outboxd_core::retention::TopicRetention;
     use outboxd_relay::delivery::Dispatcher;
@@ -256,7 +246,7 @@ mod tests {
 
     use super::*;
     use crate::plugin_options;
-    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve_settings};
+    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve};
     use outboxd_plugin::PluginOptions;
 
     /// Prepares a reload, and the folder with its configuration.
@@ -268,7 +258,7 @@ mod tests {
             Overrides { plugins: Some(dir.path().join("plugins")), ..Overrides::default() };
         let load: LoadSettings = Box::new(move || {
             let text = std::fs::read_to_string(&file)?;
-            Ok(resolve_settings(
+            Ok(resolve(
                 Some((&file, &text)),
                 overrides.clone(),
                 &Environment::of_process(),
@@ -276,30 +266,17 @@ mod tests {
             )
             .map_err(WrongSettings)?)
         });
-        let Settings { config, round_interval, threads, .. } = load().unwrap();
+        let config = load().unwrap();
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
         let retention = LiveRetention::new(config.retention, TopicRetention::default());
         let tokens = Tokens::new(&config, None);
-        let settings = config.relay.settings(config.relay.calls_max());
+        let settings = config.relay;
         let dispatcher =
-            Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
+            Dispatcher::new(plugins.handlers(), settings, Arc::new(|| Jitter::new(0.5)));
         let shared_limits =
             SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
-        (
-            Reload {
-                load,
-                config,
-                round_interval,
-                threads,
-                retention,
-                tokens,
-                sources: None,
-                plugins,
-                shared_limits,
-            },
-            dir,
-        )
+        (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
     }
 
     /// Replaces the configuration by `text` and reloads it. Returns the new retention and the keys
@@ -309,7 +286,7 @@ mod tests {
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
         let loaded = (reload.load)();
         let restart_keys =
-            loaded.map(|loaded| keys_needing_restart(&before, &loaded.config)).unwrap_or_default();
+            loaded.map(|loaded| keys_needing_restart(&before, &loaded)).unwrap_or_default();
         reload.reload().ok();
         (**reload.retention.global.load(), restart_keys)
     }

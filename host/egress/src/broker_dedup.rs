@@ -4,19 +4,19 @@
 //! a retry of the same message, whose effect is still there.
 
 use outboxd_brokers::redis_write::RedisWrite;
-use outboxd_brokers::{Outgoing, SendError};
+use outboxd_brokers::{BrokerError, Outgoing};
 use outboxd_core::safe_text;
 
 use crate::call::state::CallEgress;
 
 impl CallEgress {
     /// Fails if this call has already sent a message with this ID to this broker.
-    pub(crate) fn reserve_id(&self, broker: &str, id: &str) -> Result<(), SendError> {
+    pub(crate) fn reserve_id(&self, broker: &str, id: &str) -> Result<(), BrokerError> {
         if self.send_ids.lock().insert((broker.into(), id.into())) {
             return Ok(());
         }
         let id = safe_text(id, 100);
-        Err(SendError::Refused(format!(
+        Err(BrokerError::Refused(format!(
             "broker {broker:?}: this call has sent id {id:?} already; give each message its own"
         )))
     }

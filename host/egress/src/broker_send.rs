@@ -8,16 +8,16 @@
 //! `name` is the name of a [`BrokerTarget`]. A *destination* is where a message goes at
 //! that broker, such as a Kafka topic, or an email's sender.
 
-use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use outboxd_base::plugins::pacing::RequestId;
 use outboxd_brokers::redis_write::RedisWrite;
-use outboxd_brokers::{Broker, BrokerError, Dedup, Outgoing, Protocol, SendError, duplicates};
+use outboxd_brokers::{Broker, BrokerError, Dedup, Feedback, Outgoing, Protocol};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
+use std::sync::Arc;
 
 use crate::broker_target::BrokerTarget;
 use crate::call::at_most_once::arrival_of_emails;
@@ -46,10 +46,17 @@ impl CallEgress {
     }
 
     /// Checks a message against the grant, and charges it to the call's upload budget.
-    fn admit_send(&self, name: &str, message: &mut Outgoing) -> Result<(), SendError> {
+    fn admit_send(&self, name: &str, message: &mut Outgoing) -> Result<(), BrokerError> {
         let write = self.check_grant(name, message)?;
         self.admit_content(message)?;
         self.reserve_id(name, &message.id)?;
+        let new_feedback = || {
+            Arc::new(Feedback {
+                queue_time: self.call_deadline().queue_time.clone(),
+                duplicates: Default::default(),
+            })
+        };
+        message.feedback = Some(self.broker_feedback.get_or_init(new_feedback).clone());
         message.dedup = Dedup {
             replay: self.replay_of(message),
             is_undone: write.is_some_and(|write| self.follows_delete(name, &write)),
@@ -58,10 +65,11 @@ impl CallEgress {
     }
 
     /// Also returns the message's commands, if it is a write to Redis.
-    fn check_grant(&self, name: &str, message: &Outgoing) -> Result<Option<RedisWrite>, SendError> {
-        if RedisWrite::is_marked(message) {
-            return Err(SendError::Refused("a header name must have no control character".into()));
-        }
+    fn check_grant(
+        &self,
+        name: &str,
+        message: &Outgoing,
+    ) -> Result<Option<RedisWrite>, BrokerError> {
         if !BrokerTarget::of(name).takes_commands {
             return self.check_destination(name, &message.destination).map(|()| None);
         }
@@ -70,13 +78,13 @@ impl CallEgress {
         Ok(Some(write))
     }
 
-    fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
+    fn check_destination(&self, name: &str, destination: &str) -> Result<(), BrokerError> {
         let is_granted =
             self.granted_destinations(name)?.iter().any(|pattern| pattern.matches(destination));
         if is_granted { Ok(()) } else { Err(self.destination_not_granted(name, destination)) }
     }
 
-    fn charge_broker_request(&self, name: &str) -> Result<(), SendError> {
+    fn charge_broker_request(&self, name: &str) -> Result<(), BrokerError> {
         self.granted_destinations(name)?;
         self.charge_request().map_err(|_| {
             self.record_denial("the call has reached its request limit (limits.requests)".into())
@@ -85,7 +93,7 @@ impl CallEgress {
 
     /// Rejects a message that contains a secret's placeholder, and charges its size to the upload
     /// budget.
-    fn admit_content(&self, message: &Outgoing) -> Result<(), SendError> {
+    fn admit_content(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let mut parts =
             message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
         if let Err(EgressError::Denied(why)) =
@@ -99,13 +107,17 @@ impl CallEgress {
             + message.body().len();
         let fits_budget = take(&self.upload_left, bytes);
         if !fits_budget {
-            return Err(SendError::Refused(self.noted(EgressError::UploadSpent).to_string()));
+            return Err(BrokerError::Refused(self.noted(EgressError::UploadSpent).to_string()));
         }
         Ok(())
     }
 
     /// Admits and sends a message, and returns when the broker has confirmed it.
-    pub async fn send_to_broker(&self, name: &str, mut message: Outgoing) -> Result<(), SendError> {
+    pub async fn send_to_broker(
+        &self,
+        name: &str,
+        mut message: Outgoing,
+    ) -> Result<(), BrokerError> {
         self.charge_broker_request(name)?;
         self.admit_send(name, &mut message)?;
         self.send_and_record(name, &message)
@@ -113,41 +125,35 @@ impl CallEgress {
             .inspect_err(|_| self.release_id(name, &message.id))
     }
 
-    async fn send_and_record(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+    async fn send_and_record(&self, name: &str, message: &Outgoing) -> Result<(), BrokerError> {
         let record = self.record_send(name, message);
-        let (sent, duplicates) = match record.is_captured {
-            true => (self.capture_send(name, &record.to, message), HashSet::new()),
-            false => duplicates::of(self.send_one(name, message)).await,
+        let sent = match record.is_captured {
+            true => self.capture_send(name, &record.to, message),
+            false => self.send_one(name, message).await,
         };
-        record.end(&sent, duplicates.contains(&message.id));
+        record.end(&sent, message.take_duplicate());
         sent
     }
 
-    async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+    async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), BrokerError> {
         if let Transport::Mock(script) = &self.gateway.transport {
             if let Some(protocol) = self.known_protocol(name) {
                 self.for_client(name, protocol, message).check(protocol)?;
             }
-            let send =
-                async { vec![script.brokers.respond(name, message).map_err(BrokerError::from)] };
-            return Ok(self.send_tracking_arrival(&[message], send).await.remove(0)?);
+            let send = async { vec![script.brokers.respond(name, message)] };
+            return self.send_tracking_arrival(&[message], send).await.remove(0);
         }
         let broker = self.broker(name)?;
         let started = Instant::now();
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
         let sent = self
             .send_tracking_arrival(&[message], async {
-                vec![
-                    broker
-                        .deliver(&self.for_client(name, broker.options().protocol, message))
-                        .await,
-                ]
+                vec![broker.send(&self.for_client(name, broker.options().protocol, message)).await]
             })
             .await
             .remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
-        let sent = sent.map_err(SendError::from);
-        if matches!(sent, Err(SendError::Unavailable(_))) {
+        if sent.as_ref().is_err_and(BrokerError::is_unavailable) {
             self.note_missing_token(name, broker);
         }
         if let Some(exchanges) = &self.gateway.exchanges {
@@ -162,7 +168,7 @@ impl CallEgress {
         &self,
         name: &str,
         mut messages: Vec<Outgoing>,
-    ) -> Vec<Result<(), SendError>> {
+    ) -> Vec<Result<(), BrokerError>> {
         if let Err(error) = self.charge_broker_request(name) {
             return vec![Err(error); messages.len()];
         }
@@ -187,7 +193,7 @@ impl CallEgress {
         &self,
         name: &str,
         messages: &[&Outgoing],
-    ) -> Vec<Result<(), SendError>> {
+    ) -> Vec<Result<(), BrokerError>> {
         if self.is_mocked_broker(name) {
             let mut sent = vec![];
             for message in messages {
@@ -210,14 +216,13 @@ impl CallEgress {
                 .map(|message| self.for_client(name, broker.options().protocol, message)),
         );
         let prepared = Vec::from_iter(prepared.iter().map(AsRef::as_ref));
-        let send = self.send_tracking_arrival(messages, broker.deliver_all(&prepared));
-        let (sent, duplicates) = duplicates::of(send).await;
+        let sent = self.send_tracking_arrival(messages, broker.send_all(&prepared)).await;
         self.end_send(pending, &sent);
-        let sent = Vec::from_iter(sent.into_iter().map(|sent| sent.map_err(SendError::from)));
+
         for ((record, sent), message) in records.iter().zip(&sent).zip(messages) {
-            record.end(sent, duplicates.contains(&message.id));
+            record.end(sent, message.take_duplicate());
         }
-        if sent.iter().any(|result| matches!(result, Err(SendError::Unavailable(_)))) {
+        if sent.iter().any(|result| result.as_ref().is_err_and(BrokerError::is_unavailable)) {
             self.note_missing_token(name, broker);
         }
         if let Some(exchanges) = &self.gateway.exchanges {
@@ -239,7 +244,7 @@ impl CallEgress {
             Ok(tracked_send) => tracked_send,
             Err(error) => return vec![Err(error); messages.len()],
         };
-        let sent = self.call_deadline().queue_time.scope(send).await;
+        let sent = send.await;
         tracked_send.end(|| arrival_of_emails(&sent));
         sent
     }
@@ -296,7 +301,7 @@ impl CallEgress {
     }
 
     /// Returns the destinations that the manifest grants at a broker.
-    fn granted_destinations(&self, name: &str) -> Result<&[TopicPattern], SendError> {
+    fn granted_destinations(&self, name: &str) -> Result<&[TopicPattern], BrokerError> {
         let policy = &self.gateway.policy;
         policy.brokers.get(name).map(Vec::as_slice).ok_or_else(|| {
             let target = BrokerTarget::of(name);
@@ -308,7 +313,7 @@ impl CallEgress {
         })
     }
 
-    fn broker(&self, name: &str) -> Result<&Broker, SendError> {
+    fn broker(&self, name: &str) -> Result<&Broker, BrokerError> {
         let name = BrokerTarget::of(name).broker;
         self.gateway.brokers.get(name).ok_or_else(|| {
             self.record_denial(format!(
@@ -338,7 +343,7 @@ impl CallEgress {
     /// Most destinations are built from a message's topic or key, so the message is blamed. Blaming
     /// the plugin could park it, although it can deliver other messages. Only a destination that
     /// comes from the plugin's settings is certainly the plugin's mistake.
-    fn destination_not_granted(&self, name: &str, destination: &str) -> SendError {
+    fn destination_not_granted(&self, name: &str, destination: &str) -> BrokerError {
         let target = BrokerTarget::of(name);
         let (name, grant) = (target.broker, target.grant());
         let shown = safe_text(destination, 255);
@@ -359,13 +364,13 @@ impl CallEgress {
         // Unlike `note`, `remember` saves the error for the call's outcome without blaming anyone.
         self.remember(&EgressError::Denied(why.clone()));
         self.culprit.lock().get_or_insert(Culprit::Message);
-        SendError::Denied(why)
+        BrokerError::Denied(why)
     }
 
     /// Records and returns a denial that would affect every message of the plugin.
-    fn record_denial(&self, why: String) -> SendError {
+    fn record_denial(&self, why: String) -> BrokerError {
         self.note(&EgressError::Denied(why.clone()));
-        SendError::Denied(why)
+        BrokerError::Denied(why)
     }
 }
 

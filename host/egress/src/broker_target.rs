@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 pub use outboxd_brokers::redis_write::BROKER_SUFFIX;
-use outboxd_brokers::redis_write::RedisWrite;
 use outboxd_brokers::{Outgoing, Protocol};
 use serde::de::IgnoredAny;
 
@@ -38,7 +37,7 @@ impl CallEgress {
         let mut message = Cow::Borrowed(message);
         let target = BrokerTarget::of(name);
         if target.takes_commands {
-            RedisWrite::mark(message.to_mut());
+            message.to_mut().is_commands = true;
         } else if protocol == Protocol::Amqp
             && !message.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
             && serde_json::from_slice::<IgnoredAny>(message.body()).is_ok()

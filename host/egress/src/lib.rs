@@ -26,7 +26,6 @@ mod broker_dedup;
 mod broker_send;
 mod broker_target;
 mod call;
-mod compat;
 pub mod credentials;
 pub mod fuzzing;
 mod guard;
@@ -39,7 +38,7 @@ mod server_tokens;
 mod tcp;
 
 pub use ::http::HeaderName;
-pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
+pub use outboxd_base::ip::{embedded_ipv4, is_public};
 
 pub use self::broker_target::{BROKER_SUFFIX, BrokerTarget};
 pub use self::call::blame::Asked;

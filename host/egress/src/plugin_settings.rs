@@ -16,6 +16,13 @@ pub struct PluginSettings {
     pub capture: Option<Capture>,
 }
 
+/// Overrides may contain the values of secrets, so it shows only the plugins' names.
+impl std::fmt::Debug for PluginSettings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.overrides.keys()).finish()
+    }
+}
+
 impl PluginSettings {
     /// Returns whether a command that sends nothing must use the plugin's manifest without its
     /// overrides, because one of them has no value on this machine.

@@ -19,7 +19,6 @@ use hmac::{Hmac, KeyInit, Mac};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 
-use crate::PluginSettings;
 use crate::credentials::jwt;
 
 /// Decodes base64 with or without padding, because services issue keys in both forms.
@@ -40,14 +39,14 @@ pub struct Secrets {
     declared_names: Arc<[String]>,
     /// `[sandbox] read_secrets`.
     readable: Arc<[String]>,
-    /// See `compat.rs`.
-    pub(crate) plugin_settings: Arc<PluginSettings>,
+    /// Whether any name without a value gets a dummy key.
+    fills_missing: bool,
 }
 
 impl Secrets {
     /// With `run --capture`, a secret without a value gets a dummy key.
     pub fn get(&self, name: &str) -> Option<SecretString> {
-        let dummy = || self.plugin_settings.capture.as_ref().map(|_| DUMMY_KEY.into());
+        let dummy = || self.fills_missing.then(|| DUMMY_KEY.into());
         self.values.load().get(name).cloned().or_else(dummy)
     }
 
@@ -86,9 +85,12 @@ impl Secrets {
     /// Returns the secrets for a command that sends nothing. Each name that outboxd.toml declares
     /// gets a dummy key if it has no value.
     pub fn for_checks(&self) -> Secrets {
-        let mut secrets = self.with_stand_ins(self.declared_names.iter());
-        Arc::make_mut(&mut secrets.plugin_settings).only_checks = true;
-        secrets
+        self.with_stand_ins(self.declared_names.iter())
+    }
+
+    /// Returns the secrets for `run --capture`.
+    pub fn for_capture(&self) -> Secrets {
+        Secrets { fills_missing: true, ..self.clone() }
     }
 
     /// Sets the names that `[secrets]` declares, including those without a value on this machine.
@@ -228,16 +230,15 @@ pub fn webhook_signatures(secret: &SecretString, content: &[u8]) -> Vec<String> 
 mod tests {
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn hmac_agrees_with_rfc_4231() {
         let mac =
             hmac_sha256(&SecretString::from("Jefe"), b"what do ya want for nothing?").unwrap();
 
-        assert_eq!(hex(&mac), "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
+        assert_eq!(
+            hex::encode(mac),
+            "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"
+        );
     }
 
     #[test]
@@ -289,7 +290,7 @@ mod tests {
         let signature = ed25519(&secret, b"").unwrap();
 
         assert!(
-            hex(&signature)
+            hex::encode(signature)
                 .starts_with("e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155")
         );
     }

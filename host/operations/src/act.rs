@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 
 use super::actor::Person;
 use super::bulk::{self, BATCH, Change, ChangeError, Done};
-use super::filter::{Filter, IdPart, Query, Terms};
+use super::filter::{Filter, IdPart, Terms};
 use super::find::{self, COUNT_MAX, Scan};
 use super::format::{counted, is_in_doubt};
 use super::recipients::{self, LeftOut};
@@ -135,13 +135,8 @@ impl Plan {
         }
     }
 
-    /// Plans an action on the messages that match `terms`. Relative times count back from `at_ms`.
-    /// The error names an invalid term.
-    pub fn of_terms(action: Action, terms: &Terms, at_ms: i64) -> Result<Plan, String> {
-        Plan::matching(action, terms, at_ms, &[])
-    }
-
-    /// Like [`Self::of_terms`], but the terms may also name one of `plugins`.
+    /// Plans an action on the messages that match `terms`, which may name one of `plugins`.
+    /// Relative times count back from `at_ms`. The error names an invalid term.
     pub fn matching(
         action: Action,
         terms: &Terms,
@@ -149,25 +144,24 @@ impl Plan {
         plugins: &[Routing],
     ) -> Result<Plan, String> {
         let filter = terms.filter_at(at_ms, plugins)?;
-        let wrong_state_error = action.wrong_state_error(&filter.query.search.states);
+        let wrong_state_error = action.wrong_state_error(&filter.search.states);
         // A discard includes dead letters only if the filter asks for them.
         let may_ask_for_dead = !terms.values("state").is_empty() || filter.in_doubt;
         let states = match action {
             Action::Discard if !may_ask_for_dead => &[State::Pending, State::Held][..],
             _ => action.states(),
         };
-        let Filter { mut query, mut recipients, in_doubt, scheduled, captured } =
-            filter.within(states).ok_or(wrong_state_error)?;
+        let mut filter = filter.within(states).ok_or(wrong_state_error)?;
         // An *event* is a message as it was published, and a *recipient* is a plugin or customer
         // that gets a copy of it. A discard includes the copies only if the filter names a
-        // recipient. Otherwise, commands written for a released version would discard more now.
+        // recipient.
         if action == Action::Discard && !terms.names_recipient() {
-            recipients.copies = Copies::None;
+            filter.search.recipients.copies = Copies::None;
         }
 
         // Narrow the search to the messages that the action would change.
-        query.redriven = action == Action::StopRedrive;
-        let search = &mut query.search;
+        filter.redriven = action == Action::StopRedrive;
+        let search = &mut filter.search;
         let include_expired = search.reasons.contains(&Reason::Expired);
         search.oldest_first = true;
         search.not_due = action == Action::RetryNow;
@@ -179,15 +173,14 @@ impl Plan {
             }
             // A redriven message keeps the reason of its last failure, while a new message has
             // none. Listing all reasons therefore skips the new messages of a backlog.
-            if query.redriven {
+            if filter.redriven {
                 search.reasons = Reason::ALL.into();
             }
         }
 
         // A filter on a complete ID counts as typing that ID.
-        let explicit_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
-        let scope =
-            Scope::Matching(Box::new(Filter { query, recipients, in_doubt, scheduled, captured }));
+        let explicit_ids = Vec::from_iter(filter.id.as_ref().and_then(IdPart::whole));
+        let scope = Scope::Matching(Box::new(filter));
         Ok(Plan {
             action,
             spacing: Duration::ZERO,
@@ -203,7 +196,7 @@ impl Plan {
     pub async fn with_recipients(&self, store: &dyn OutboxAdmin) -> Result<Plan, OutboxError> {
         let mut plan = self.clone();
         match &mut plan.scope {
-            Scope::Matching(filter) => filter.recipients.copies = Copies::All,
+            Scope::Matching(filter) => filter.search.recipients.copies = Copies::All,
             Scope::Ids(ids) => {
                 let mut states = self.action.states().to_vec();
                 // By its ID, a message can even be discarded while it is in flight.
@@ -224,11 +217,11 @@ impl Plan {
     ) -> Result<LeftOut, OutboxError> {
         // An operator who names messages by ID, topic or key may mean events, including their
         // copies.
-        let may_name_events = match self.query() {
-            Some(query) => {
-                query.id.is_some()
-                    || !query.search.topics.is_empty()
-                    || !query.search.keys.is_empty()
+        let may_name_events = match self.filter() {
+            Some(filter) => {
+                filter.id.is_some()
+                    || !filter.search.topics.is_empty()
+                    || !filter.search.keys.is_empty()
             }
             None => true,
         };
@@ -250,7 +243,7 @@ impl Plan {
         let ids = match &self.scope {
             Scope::Ids(ids) => ids.clone(),
             Scope::Matching(filter) => {
-                find::all_of(
+                find::all(
                     store,
                     &Filter { in_doubt: true, ..Filter::clone(filter) },
                     None,
@@ -315,15 +308,15 @@ impl Plan {
 
     /// Returns the filter, narrowed to the states that the action applies to, or `None` if the plan
     /// has IDs.
-    pub fn query(&self) -> Option<&Query> {
-        if let Scope::Matching(filter) = &self.scope { Some(&filter.query) } else { None }
+    pub fn filter(&self) -> Option<&Filter> {
+        if let Scope::Matching(filter) = &self.scope { Some(filter) } else { None }
     }
 
     /// Says what the action would do, as in `redrive 36 dead letters`.
     pub fn describe(&self, selected: &Selected) -> String {
         let oldest = if selected.more { "the oldest " } else { "" };
         let count = |noun| format!("{oldest}{}", counted(selected.ids.len() as u64, noun));
-        let are_dead = self.query().is_some_and(|query| query.search.states == [State::Dead]);
+        let are_dead = self.filter().is_some_and(|filter| filter.search.states == [State::Dead]);
         match self.action {
             Action::Redrive => format!("redrive {}", count("dead letter")),
             Action::StopRedrive => format!("stop the redrive of {}", count("message")),
@@ -428,7 +421,7 @@ impl Plan {
                     let (Some(first), Some(last)) = (candidates.first(), candidates.last()) else {
                         return Ok(selected);
                     };
-                    filter.query.search.ids = first.0..=last.0;
+                    filter.search.ids = first.0..=last.0;
                 }
                 let mut scan = Scan::new(store, &filter, None).await?;
                 // One message beyond the limit shows whether there are more.
@@ -508,10 +501,10 @@ impl Plan {
         };
         // A message may have changed its state since it was selected. If the filter no longer
         // matches that state, the message must stay unchanged.
-        let selection = match self.query() {
-            Some(query) => Selection::InStates {
+        let selection = match self.filter() {
+            Some(filter) => Selection::InStates {
                 ids: selected.ids.clone(),
-                states: query.search.states.clone(),
+                states: filter.search.states.clone(),
             },
             None => Selection::Ids(selected.ids.clone()),
         };

@@ -37,7 +37,7 @@ impl Curves {
 }
 
 /// Adds each of `counts` to the element of `sums` at the same index.
-pub(super) fn add_up(sums: &mut [i64], counts: &[i64]) {
+fn add_up(sums: &mut [i64], counts: &[i64]) {
     sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
 }
 
@@ -56,6 +56,9 @@ pub struct Activity {
     pub topics: BTreeMap<String, Curves>,
     /// Failed attempts by cause.
     pub causes: BTreeMap<String, Vec<i64>>,
+    /// By topic, the part of `delivered` that was only copied for subscribers or endpoints.
+    #[serde(skip)]
+    pub routed: BTreeMap<String, Vec<i64>>,
 }
 
 impl Activity {
@@ -79,6 +82,7 @@ impl Activity {
             total: empty_curves(),
             topics: BTreeMap::new(),
             causes: BTreeMap::new(),
+            routed: BTreeMap::new(),
         };
         for (slot, tally) in tallies
             .rows
@@ -97,6 +101,10 @@ impl Activity {
                 .entry(tally.topic.clone())
                 .or_insert_with(empty_curves)
                 .add(index, tally);
+            if tally.cause == Tally::ROUTED {
+                activity.routed.entry(tally.topic.clone()).or_insert_with(|| zeros.clone())
+                    [index] += tally.delivered;
+            }
             if tally.failed > 0 {
                 activity.causes.entry(tally.cause.clone()).or_insert_with(|| zeros.clone())
                     [index] += tally.failed;
@@ -124,9 +132,22 @@ impl Activity {
         for (topic, curves) in other.topics {
             self.topics.entry(topic).and_modify(|sum| sum.merge(&curves)).or_insert(curves);
         }
-        for (cause, curve) in other.causes {
-            self.causes.entry(cause).and_modify(|sum| add_up(sum, &curve)).or_insert(curve);
+        for (sums, curves) in [(&mut self.causes, other.causes), (&mut self.routed, other.routed)] {
+            for (name, curve) in curves {
+                sums.entry(name).and_modify(|sum| add_up(sum, &curve)).or_insert(curve);
+            }
         }
+    }
+
+    /// Subtracts the routed messages from `delivered`.
+    pub fn without_routing(mut self) -> Activity {
+        for (topic, routed) in std::mem::take(&mut self.routed) {
+            let negated = Vec::from_iter(routed.iter().map(|count| -count));
+            for curves in self.topics.get_mut(&topic).into_iter().chain([&mut self.total]) {
+                add_up(&mut curves.delivered, &negated);
+            }
+        }
+        self
     }
 
     /// The start of a slot. Milliseconds since the epoch.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use outboxd_core::transcript::{Exchange, Transcript, checksum};
 use outboxd_core::{CopyTopic, MessageId};
-use outboxd_store::{EntryDetails, HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
+use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -49,7 +49,7 @@ impl FullStory {
         Ok(FullStory {
             event_type: types.of_message(&story.message),
             recipients: Recipients::of(store, id).await?,
-            records: AttemptRecord::load(store, id, &story.message).await?,
+            records: AttemptRecord::all(&story.message),
             story,
         })
     }
@@ -68,7 +68,7 @@ impl FullStory {
     }
 }
 
-/// What an attempt sent. It is empty for the attempts of older relays.
+/// What an attempt sent. It is empty if the history entry has no transcript.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct AttemptRecord {
     pub exchanges: Vec<RecordedExchange>,
@@ -125,43 +125,28 @@ pub struct RecordedContent {
     pub response_headers: BTreeMap<String, String>,
 }
 
-/// Loads the transcript and the other details for each entry of `message.history`. Entries are
-/// matched by time and attempt number, because attempts may have been added since the message was
-/// loaded.
-pub(super) async fn history_details(
-    store: &dyn OutboxAdmin,
-    id: MessageId,
-    message: &MessageDetail,
-) -> Result<Vec<EntryDetails>, OutboxError> {
-    let mut stored = store.histories(&[id]).await?.remove(&id).unwrap_or_default();
+/// Returns the message's history, with its transcripts expanded.
+pub(super) fn full_history(message: &MessageDetail) -> Vec<HistoryEntry> {
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
-    let details = |entry: &HistoryEntry| {
-        let index = stored.iter().position(|candidate| {
-            (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt)
-        });
-        let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
+    let mut history = message.history.clone();
+    for entry in &mut history {
         // A stored transcript leaves out the status and the response that its entry already has.
-        details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
-        details
-    };
-    Ok(message.history.iter().map(details).collect())
+        entry.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
+    }
+    history
 }
 
 impl AttemptRecord {
     /// Returns a record for each entry of the message's history.
-    pub async fn load(
-        store: &dyn OutboxAdmin,
-        id: MessageId,
-        message: &MessageDetail,
-    ) -> Result<Vec<AttemptRecord>, OutboxError> {
+    pub fn all(message: &MessageDetail) -> Vec<AttemptRecord> {
         let payload =
             message.binary_payload().or_else(|| message.payload.clone().map(String::into_bytes));
-        let record = |details: EntryDetails| AttemptRecord {
+        let record = |details: HistoryEntry| AttemptRecord {
             log: details.log,
             was_routed: details.copies.is_some(),
             ..AttemptRecord::of(details.transcript, payload.as_deref(), message.payload_bytes)
         };
-        Ok(history_details(store, id, message).await?.into_iter().map(record).collect())
+        full_history(message).into_iter().map(record).collect()
     }
 
     /// Converts a transcript. `payload` is the message's current payload, or `None` if it is too

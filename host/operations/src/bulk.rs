@@ -44,9 +44,6 @@ pub struct ChangeError {
     pub error: OutboxError,
 }
 
-/// The released name of [`ChangeError`].
-pub use ChangeError as Broken;
-
 impl From<OutboxError> for ChangeError {
     fn from(error: OutboxError) -> Self {
         ChangeError { changed: 0, error }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_base::times;
 use outboxd_core::{CopyTopic, MessageId, Reason};
-use outboxd_store::{Listed, OutboxAdmin, OutboxError, Period, RecipientSearch, Search, Tallies};
+use outboxd_store::{Listed, OutboxAdmin, OutboxError, Period, Search, Tallies};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -66,22 +66,13 @@ pub struct Causes {
     pub more: bool,
 }
 
-/// Groups the newest failed messages of `topics`, or of all topics if that list is empty.
+/// Groups the newest failed messages of a filter's topics and plugins.
 pub async fn causes(
-    store: &dyn OutboxAdmin,
-    activity: &Activity,
-    topics: &[String],
-) -> Result<Causes, OutboxError> {
-    causes_of(store, activity, &Search { topics: topics.into(), ..Search::default() }.into()).await
-}
-
-/// Like [`causes`], for the topics and the plugins of a filter.
-pub async fn causes_of(
     store: &dyn OutboxAdmin,
     activity: &Activity,
     filter: &Filter,
 ) -> Result<Causes, OutboxError> {
-    let topics = &filter.query.search.topics;
+    let topics = &filter.search.topics;
     let mut messages = Vec::new();
     let mut more = false;
     // Dead letters are searched separately, so that a backlog does not hide them. `Dead` is the
@@ -91,18 +82,17 @@ pub async fn causes_of(
         let search = Search {
             states: states.into(),
             topics: topics.clone(),
+            recipients: filter.search.recipients.clone(),
             failed: true,
             ..Search::default()
         };
         // The two searches share `COUNT_MAX`. Each examines at most `WINDOW` messages.
         let limit = COUNT_MAX.saturating_sub(messages.len()).max(SEARCH_LIMIT_MIN);
-        let (scanned, listed) =
-            filter.recipients.scan_failures(store, &search, WINDOW, limit as u32).await?;
+        let (scanned, listed) = store.scan_failures(&search, WINDOW, limit as u32).await?;
         more |= scanned.stopped_at.is_some();
         messages.extend(listed);
         if states == dead {
-            add_other_reasons(store, search, &filter.recipients, scanned.stopped_at, &mut messages)
-                .await?;
+            add_other_reasons(store, search, scanned.stopped_at, &mut messages).await?;
         }
     }
     // IDs grow with time, so this puts the newest first.
@@ -122,8 +112,8 @@ pub fn activity_of(
     // `is_cut` means that the store reached its limit of rows and left out old rollups. It counts
     // the rows, so call it before removing any.
     let is_cut = tallies.is_cut();
-    let wanted_topics = &filter.query.search.topics;
-    let plugin_topics = &filter.recipients.topics;
+    let wanted_topics = &filter.search.topics;
+    let plugin_topics = &filter.search.recipients.topics;
     tallies.rows.retain(|(_, tally)| {
         let original_topic = CopyTopic::original_of(&tally.topic);
         let is_topic_or_original =
@@ -145,7 +135,7 @@ pub fn activity_of(
 async fn add_other_reasons(
     store: &dyn OutboxAdmin,
     search: Search,
-    recipients: &RecipientSearch,
+
     mut stopped_at: Option<MessageId>,
     messages: &mut Vec<Listed>,
 ) -> Result<(), OutboxError> {
@@ -169,7 +159,7 @@ async fn add_other_reasons(
         let older =
             Search { ids: Uuid::nil()..=Uuid::from_u128(next_id), reasons, ..search.clone() };
         let (scanned, listed) =
-            recipients.scan_failures(store, &older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
+            store.scan_failures(&older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
         stopped_at = scanned.stopped_at;
         messages.extend(listed);
     }

@@ -71,18 +71,18 @@ pub async fn choose(
     limit: usize,
 ) -> Result<Vec<MessageId>, OutboxError> {
     // A filter on an event's topic or key also matches the copies of that event.
-    filter.recipients.copies = Copies::All;
-    let query = &mut filter.query;
-    if query.search.states.is_empty() {
-        query.search.states = vec![State::Delivered, State::Dead];
+    filter.search.recipients.copies = Copies::All;
+
+    if filter.search.states.is_empty() {
+        filter.search.states = vec![State::Delivered, State::Dead];
     }
     // The store's list of topics may miss a topic that has only delivered messages. So if the
     // plugin has a topic pattern, all topics are searched, and `was_handled` filters them.
     let plugin_topics: Vec<String> =
         plugin.manifest.topics.iter().map(ToString::to_string).collect();
     let has_pattern = plugin_topics.iter().any(|topic| topic.ends_with('*'));
-    if query.search.topics.is_empty() && !has_pattern {
-        query.search.topics = plugin_topics;
+    if filter.search.topics.is_empty() && !has_pattern {
+        filter.search.topics = plugin_topics;
     }
     let was_handled = |Listed { summary, last: last_attempt, .. }: &Listed| {
         // With endpoints, the handler only gets the endpoints' copies. The host routes the rest.
@@ -121,8 +121,7 @@ pub async fn compare(
             Some(recording) => {
                 // Ignore the checkpoint, or neither version would run the steps before it.
                 let recording = Recording { checkpoint: None, ..recording };
-                compare_one(old, new, id, &recording, &Playback::load(store, id, &recording).await?)
-                    .await
+                compare_one(old, new, id, &recording, &Playback::new(&recording)).await
             }
             None => Err("there is no such message".into()),
         };

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::attempts::AttemptRecord;
-use super::filter::{Filter, Query};
+use super::filter::Filter;
 use super::find;
 use super::format::counted;
 use super::playback::Playback;
@@ -39,9 +39,6 @@ pub enum ResponseSource {
     /// The requests are really sent.
     Live,
 }
-
-/// The released name of [`ResponseSource`].
-pub use ResponseSource as Answers;
 
 /// The result of a dry run for one message. Its field names appear in the JSON output.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -99,19 +96,10 @@ pub fn summary(tried: &[Tried]) -> String {
     format!("{delivered} of {} would be delivered", counted(tried.len() as u64, "message"))
 }
 
-/// Finds the newest `limit` messages for a dry run. A query without states or `failed` selects dead
-/// letters. A query without topics selects the plugin's topics.
+/// Finds the newest `limit` messages for a dry run. A filter without states or `failed` selects
+/// dead letters, and one without topics the plugin's topics. Of an event's copies, it selects only
+/// those for this plugin.
 pub async fn choose(
-    store: &dyn OutboxAdmin,
-    plugin: &OnePlugin,
-    query: Query,
-    limit: usize,
-) -> Result<Vec<MessageId>, OutboxError> {
-    choose_by(store, plugin, query.into(), limit).await
-}
-
-/// Like [`choose`], for a filter. Of an event's copies, it selects only those for this plugin.
-pub async fn choose_by(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
     mut filter: Filter,
@@ -119,29 +107,25 @@ pub async fn choose_by(
 ) -> Result<Vec<MessageId>, OutboxError> {
     // A filter that finds copies would also find those of other plugins, so narrow it to this
     // plugin's topics.
-    let finds_copies = filter.recipients.copies != Copies::None;
+    let finds_copies = filter.search.recipients.copies != Copies::None;
 
-    if finds_copies && filter.recipients.topics.is_empty() {
-        filter.recipients.topics = plugin.manifest.topics.clone();
+    if finds_copies && filter.search.recipients.topics.is_empty() {
+        filter.search.recipients.topics = plugin.manifest.topics.clone();
     }
-    let query = &mut filter.query;
-    let search = &mut query.search;
+
+    let search = &mut filter.search;
     if search.states.is_empty() && !search.failed {
         search.states = vec![State::Dead];
     }
-    // Leave out discarded messages, as `failed` does, unless the query names a reason or an ID.
-    if search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none() {
+    // Leave out discarded messages, as `failed` does, unless the filter names a reason or an ID.
+    if search.states == [State::Dead] && search.reasons.is_empty() && filter.id.is_none() {
         search.failed = true;
     }
     if search.topics.is_empty() {
         let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
         search.topics = topics.filter(|topic| handles(plugin, topic)).collect();
     }
-    if search.topics.is_empty() {
-        Ok(vec![])
-    } else {
-        find::all_of(store, &filter, None, limit).await
-    }
+    if search.topics.is_empty() { Ok(vec![]) } else { find::all(store, &filter, None, limit).await }
 }
 
 pub(super) fn handles(plugin: &OnePlugin, topic: &str) -> bool {
@@ -204,8 +188,7 @@ pub async fn try_with_record(
             .await
             .map(|run| (run, RecordedPositions::new())),
         ResponseSource::Recorded => {
-            call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?)
-                .await
+            call_as_recorded(plugin, id, &recording, &Playback::new(&recording)).await
         }
         ResponseSource::Assumed(simulated) => match simulated.replies(store, &summary.topic).await?
         {
@@ -341,7 +324,7 @@ async fn call_as_recorded(
         return Ok((first_run, positions));
     }
 
-    // No request got a recorded response, so the history may be from an older relay. Those stored
+    // No request got a recorded response, so the history may lack transcripts. Such entries have
     // only the last response, and its request line only if the request failed. Find that request in
     // the first run, and run again with the stored response in its position.
     let Some((attempt, reply)) = recording.answer() else {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use outboxd_base::redact;
 use outboxd_base::times::now_ms;
+use outboxd_core::Routing;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary,
@@ -22,7 +23,6 @@ use utoipa::ToSchema;
 
 use super::actor::{Person, Switch};
 use super::bulk::{ChangeError, Done};
-use super::event_types::PluginTypes;
 use super::find;
 use super::format::{IN_DOUBT, is_in_doubt};
 use super::replay::{Replay, Request};
@@ -316,19 +316,6 @@ pub async fn enable(
     Ok(close_circuit_breaker(store, endpoint).await?)
 }
 
-/// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. That
-/// includes everything that it missed while it was disabled. Messages that are expired, discarded
-/// or in doubt stay dead. `spacing` is the interval between messages. After an error, it is safe to
-/// call this again.
-pub async fn enable_and_resend(
-    store: &dyn OutboxAdmin,
-    person: &Person,
-    endpoint: &Endpoint,
-    spacing: Duration,
-) -> Result<u64, OperationError> {
-    Ok(resend(store, person, endpoint, spacing, PluginTypes::default()).await?.count)
-}
-
 /// The result of [`resend`].
 #[derive(Default)]
 pub struct Resent {
@@ -336,13 +323,16 @@ pub struct Resent {
     pub in_doubt_skipped: u64,
 }
 
-/// Like [`enable_and_resend`], for plugins that may have event types.
+/// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. That
+/// includes everything that it missed while it was disabled. Messages that are expired, discarded
+/// or in doubt stay dead. `spacing` is the interval between messages. After an error, it is safe to
+/// call this again.
 pub async fn resend(
     store: &dyn OutboxAdmin,
     person: &Person,
     endpoint: &Endpoint,
     spacing: Duration,
-    types: PluginTypes,
+    plugins: Vec<Routing>,
 ) -> Result<Resent, OperationError> {
     // Pause the endpoint first, by pausing the key of its copies, which is its ID. In an ordered
     // topic, new events would otherwise overtake the missed ones.
@@ -365,9 +355,7 @@ pub async fn resend(
         spacing,
         ..Request::default()
     };
-    // It selects only existing copies, so it needs no manifests.
-    let no_plugins = Vec::new();
-    let replay = Replay::new(store, request, no_plugins, now_ms()).await?.with_types(types);
+    let replay = Replay::new(store, request, plugins, now_ms()).await?;
     let selection = replay.select(store, usize::MAX).await?;
     let blocker_ids = blockers_not_resent(store, endpoint, &selection.ids()).await?;
     let count = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;

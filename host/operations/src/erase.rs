@@ -64,7 +64,7 @@ impl Erasure {
         );
         // A copy has another ID than its original, and lacks some of its text. So a last scan looks
         // for the copies of the matches.
-        let id = conditions.query.id.as_ref();
+        let id = conditions.id.as_ref();
         if id.is_some() || self.search.text.is_some() {
             let text = Some(Lineage::text_of_copies().into());
             let mut copies = conditions.with(Search {
@@ -73,7 +73,7 @@ impl Erasure {
                 keys: vec![],
                 ..self.search.clone()
             });
-            copies.query.id = None;
+            copies.id = None;
             scans.push((copies, true));
         }
         for (filter, needs_original) in scans {

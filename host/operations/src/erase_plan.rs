@@ -88,9 +88,9 @@ impl ErasePlan {
             .fold(terms.clone(), |terms, name| terms.with(name, &[]));
         let mut conditions = others.filter(&plugins)?;
         // A plugin's messages include those that it has only copied for its endpoints.
-        conditions.recipients = RecipientSearch {
+        let recipients = RecipientSearch {
             copies: Copies::None,
-            ..others.with("state", &[]).filter(&plugins)?.recipients
+            ..others.with("state", &[]).filter(&plugins)?.search.recipients
         };
         if terms.values("tenant").contains(&"") {
             return Err("tenant is empty; give it a value".into());
@@ -99,14 +99,16 @@ impl ErasePlan {
         let search = Search {
             topics: values("topic"),
             keys: values("key"),
-            ..std::mem::take(&mut conditions.query.search)
+            recipients: RecipientSearch::default(),
+            ..conditions.search
         };
+        conditions.search = Search { recipients, ..Search::default() };
         let filter = Erasure {
             search,
             tenant: values("tenant").pop().map(|tenant| (tenant, plugins.clone())),
         };
         let names =
-            Terms::ALL_NAMES.into_iter().filter(|name| !terms.values(name).is_empty()).collect();
+            Terms::NAMES.into_iter().filter(|name| !terms.values(name).is_empty()).collect();
         Ok(ErasePlan { filter, conditions, plugins, names, includes_waiting })
     }
 
@@ -127,7 +129,7 @@ impl ErasePlan {
             }
         }
         // The messages of a whole minute share their first eight digits.
-        if let Some(part) = self.conditions.query.id.as_ref().filter(|id| id.whole().is_none()) {
+        if let Some(part) = self.conditions.id.as_ref().filter(|id| id.whole().is_none()) {
             find::one(store, part)
                 .await?
                 .map_err(|why| OperationError::Invalid(why.to_string()))?;
@@ -144,8 +146,7 @@ impl ErasePlan {
         found: ToErase,
         progress: Progress<'_>,
     ) -> Result<(Done, Vec<String>), ChangeError> {
-        let mut remnants =
-            Remnants::new(store, &self.filter, self.conditions.query.id.is_some()).await?;
+        let mut remnants = Remnants::new(store, &self.filter, self.conditions.id.is_some()).await?;
         let delete = self.delete(store, found, &mut remnants, progress);
         let done = person.changes(store, ACTION, &self.description(), delete).await;
         // Erase the remnants even after an error. Some messages may be gone, so a second run would
@@ -245,9 +246,8 @@ impl ErasePlan {
     /// A text or an age says nothing about the follow-ups of its matches.
     fn includes_follow_ups(&self) -> bool {
         let search = &self.filter.search;
-        let names_somebody = !search.keys.is_empty()
-            || self.filter.tenant.is_some()
-            || self.conditions.query.id.is_some();
+        let names_somebody =
+            !search.keys.is_empty() || self.filter.tenant.is_some() || self.conditions.id.is_some();
         names_somebody && search.text.is_none() && search.time_ms == Search::ALWAYS
     }
 

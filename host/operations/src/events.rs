@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use outboxd_core::{CopyTopic, MessageId};
-use outboxd_store::{EntryDetails, Extent, Listed, MessageSummary, OutboxAdmin, OutboxError};
+use outboxd_store::{Extent, HistoryEntry, Listed, MessageSummary, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -425,12 +425,12 @@ impl CopyTree {
 }
 
 /// Returns how many copies an attempt made, if that is known.
-fn copies_made(last: &EntryDetails) -> Option<usize> {
+fn copies_made(last: &HistoryEntry) -> Option<usize> {
     if let Some(count) = last.copies {
         return Some(count as usize);
     }
     // A stored entry may lack the count. But if no copy was made, its response explains why, and
     // has no HTTP status.
-    let made_no_copy = last.entry.response.is_some() && last.entry.http_status.is_none();
+    let made_no_copy = last.response.is_some() && last.http_status.is_none();
     made_no_copy.then_some(0)
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use outboxd_core::MessageId;
-use outboxd_store::{OutboxAdmin, OutboxError, RecipientSearch, Scanned, Search};
+use outboxd_store::{OutboxAdmin, OutboxError, Scanned, Search};
 use serde_json::value::RawValue;
 
 /// The most payloads that are loaded into memory at once.
@@ -40,18 +40,18 @@ impl<'a> FieldSearch<'a> {
         &self,
         store: &dyn OutboxAdmin,
         search: &Search,
-        recipients: &RecipientSearch,
+
         mut size: u32,
     ) -> Result<(Scanned, u32), OutboxError> {
-        let candidates = recipients
-            .scan(store, &Search { text: self.database_text(search), ..search.clone() }, size, size)
+        let candidates = store
+            .scan(&Search { text: self.database_text(search), ..search.clone() }, size, size)
             .await?;
         let mut found = Scanned { ids: Vec::new(), stopped_at: candidates.stopped_at };
         if candidates.ids.is_empty() {
             return Ok((found, size));
         }
         let literal_matches =
-            HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
+            HashSet::<MessageId>::from_iter(store.scan(search, size, size).await?.ids);
         let mut loaded_bytes = 0;
         for (chunk_count, ids) in (1..).zip(candidates.ids.chunks(PAYLOADS_AT_ONCE)) {
             let payloads = store.payloads(ids).await?;

@@ -1,7 +1,6 @@
 //! The filters of the CLI, the API and the admin UI. Flags, URLs and JSON use the same names.
 //!
-//! [`Terms`] are the names and values as an operator typed them. They are parsed into a [`Query`],
-//! or into a [`Filter`], which is a query that also knows about fan-out.
+//! [`Terms`] are the names and values as an operator typed them. They are parsed into a [`Filter`].
 //!
 //! With fan-out, a published message is an *event*, and each of its copies belongs to a
 //! *recipient*. The key, the topic, the headers and the payload describe the event, so filters on
@@ -18,7 +17,7 @@ use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{
     MessageId, Routing, State, TopicPattern, cause_matches, endpoint_topic, in_doubt,
 };
-use outboxd_store::{Copies, RecipientSearch, Search};
+use outboxd_store::{Copies, Search};
 use uuid::Uuid;
 
 /// The most terms of one search.
@@ -33,7 +32,7 @@ pub const SHORT_ID_DIGITS: usize = 8;
 const FULL_ID_DIGITS: usize = 32;
 
 /// Each filter's name, whether it can be repeated, and what it matches.
-pub const FILTERS: [(&str, bool, &str); 11] = [
+pub const FILTERS: [(&str, bool, &str); 17] = [
     (
         "text",
         false,
@@ -61,11 +60,6 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
         "The earliest time of delivery, death or else publishing: `2h`, or in UTC `02:14` or `2026-11-30T02:14`.",
     ),
     ("until", false, "The end of the range that `since` starts, written the same way."),
-];
-
-/// More filters, in the format of [`FILTERS`]. That array cannot grow, because its length is part
-/// of a released type.
-pub const MORE_FILTERS: [(&str, bool, &str); 6] = [
     (
         "in_doubt",
         false,
@@ -86,21 +80,6 @@ pub const MORE_FILTERS: [(&str, bool, &str); 6] = [
     ("endpoint", true, "The ID of the endpoint that gets the message."),
 ];
 
-/// Returns the first `N` names of [`FILTERS`] followed by [`MORE_FILTERS`].
-const fn names<const N: usize>() -> [&'static str; N] {
-    let mut names = [""; N];
-    let mut index = 0;
-    while index < N {
-        names[index] = if index < FILTERS.len() {
-            FILTERS[index].0
-        } else {
-            MORE_FILTERS[index - FILTERS.len()].0
-        };
-        index += 1;
-    }
-    names
-}
-
 /// Names and values as an operator typed them. A name may come more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms(Vec<(&'static str, String)>);
@@ -108,7 +87,7 @@ pub struct Terms(Vec<(&'static str, String)>);
 /// Unknown names are left out.
 impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for Terms {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(pairs: I) -> Self {
-        let known = |name: &str| Terms::ALL_NAMES.into_iter().find(|known| *known == name);
+        let known = |name: &str| Terms::NAMES.into_iter().find(|known| *known == name);
         Terms(
             pairs
                 .into_iter()
@@ -119,9 +98,15 @@ impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for Terms {
 }
 
 impl Terms {
-    pub const NAMES: [&str; FILTERS.len()] = names();
-
-    pub const ALL_NAMES: [&str; FILTERS.len() + MORE_FILTERS.len()] = names();
+    pub const NAMES: [&str; FILTERS.len()] = {
+        let mut names = [""; FILTERS.len()];
+        let mut index = 0;
+        while index < names.len() {
+            names[index] = FILTERS[index].0;
+            index += 1;
+        }
+        names
+    };
 
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (*name, value.as_str()))
@@ -143,53 +128,29 @@ impl Terms {
             .collect()
     }
 
-    /// Parses the terms. The error names the invalid one.
-    pub fn query(&self) -> Result<Query, String> {
-        self.query_at(times::now_ms())
-    }
-
-    /// Parses the terms as of `now_ms`, from which times such as `2h` count back.
-    pub fn query_at(&self, now_ms: i64) -> Result<Query, String> {
-        // No plugins are passed, so the filter `plugin` already fails here, and only `endpoint` can
-        // narrow the recipients.
-        let Filter { query, recipients, in_doubt, scheduled, captured } =
-            self.filter_at(now_ms, &[])?;
-        let flags = [("in_doubt", in_doubt), ("scheduled", scheduled), ("captured", captured)];
-        if let Some((name, _)) = flags.into_iter().find(|(_, is_set)| *is_set) {
-            return Err(format!("the filter {name} is not supported here"));
-        }
-        if recipients.narrows() {
-            Err("the filter endpoint is not supported here".into())
-        } else {
-            Ok(query)
-        }
-    }
-
     /// Returns whether the terms name a plugin, a tenant or an endpoint.
     pub fn names_recipient(&self) -> bool {
         self.pairs().any(|(name, _)| matches!(name, "plugin" | "tenant" | "endpoint"))
     }
 
+    /// Parses the terms, which may name one of `plugins`. The error names the invalid one.
     pub fn filter(&self, plugins: &[Routing]) -> Result<Filter, String> {
         self.filter_at(times::now_ms(), plugins)
     }
 
-    /// Like [`Self::query_at`], but the result also matches an event's copies, and the terms may
-    /// name one of `plugins`.
+    /// Parses the terms as of `now_ms`, from which times such as `2h` count back.
     pub fn filter_at(&self, now_ms: i64, plugins: &[Routing]) -> Result<Filter, String> {
         // A search for a key lists a delivered event once, and not again for each delivered copy.
         // Those copies match only if the terms ask about recipients.
         let is_about_recipients = self.names_recipient()
             || self.pairs().any(|(name, _)| matches!(name, "state" | "captured"));
         let copies = if is_about_recipients { Copies::All } else { Copies::Undelivered };
-        let mut recipients = RecipientSearch { copies, ..RecipientSearch::default() };
+
         if self.0.len() > TERMS_MAX {
             return Err(format!("a search can have at most {TERMS_MAX} filters"));
         }
-        let mut query = Query::default();
-        let mut in_doubt = false;
-        let mut scheduled = false;
-        let mut captured = false;
+        let mut filter = Filter::default();
+        filter.search.recipients.copies = copies;
         let checked_time = |name: &str, text: &str, parsed: Option<i64>| {
             let invalid = || {
                 format!(
@@ -200,7 +161,7 @@ impl Terms {
         };
         let since = self.values("since").pop();
         for (name, value) in self.pairs() {
-            let search = &mut query.search;
+            let search = &mut filter.search;
             if value.len() > VALUE_BYTES_MAX || value.contains('\0') {
                 return Err(format!("{name} contains a NUL or more than {VALUE_BYTES_MAX} bytes"));
             }
@@ -212,16 +173,21 @@ impl Terms {
                 // A message that the plugin only copied for its endpoints has the state `delivered`
                 // too. Leave those topics out of a search for the plugin's deliveries.
                 "plugin" if self.values("state") == [State::Delivered.as_str()] => {
-                    recipients.topics.extend(delivered_topics_of(find_plugin(value, plugins)?));
+                    search
+                        .recipients
+                        .topics
+                        .extend(delivered_topics_of(find_plugin(value, plugins)?));
                 }
-                "plugin" => recipients.topics.extend(topics_of(find_plugin(value, plugins)?)),
-                "endpoint" => recipients.endpoints.push(value.into()),
+                "plugin" => {
+                    search.recipients.topics.extend(topics_of(find_plugin(value, plugins)?))
+                }
+                "endpoint" => search.recipients.endpoints.push(value.into()),
                 // The cause of a message in doubt is `exhausted: TEXT` in full, but operators see
                 // and type only the text.
                 "cause" if in_doubt::is_in_doubt(Some(in_doubt::REASON.as_str()), Some(value)) => {
-                    query.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
+                    filter.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
                 }
-                "cause" => query.causes.push(value.into()),
+                "cause" => filter.causes.push(value.into()),
                 "header" => {
                     let (name, value) = value
                         .split_once('=')
@@ -243,11 +209,11 @@ impl Terms {
                 "tenant" => {
                     search.headers.insert(TENANT_HEADER.into(), value.into());
                 }
-                "id" => query.id = Some(value.parse()?),
+                "id" => filter.id = Some(value.parse()?),
                 "failed" if value == "true" => search.failed = true,
-                "in_doubt" if value == "true" => in_doubt = true,
-                "scheduled" if value == "true" => scheduled = true,
-                "captured" if value == "true" => captured = true,
+                "in_doubt" if value == "true" => filter.in_doubt = true,
+                "scheduled" if value == "true" => filter.scheduled = true,
+                "captured" if value == "true" => filter.captured = true,
                 "failed" | "in_doubt" | "scheduled" | "captured" => {
                     return Err(format!(
                         "{name} {value:?} is not supported; use {name}=true or omit it"
@@ -268,12 +234,12 @@ impl Terms {
                 _ => search.text = Some(value.trim().into()),
             }
         }
-        if query.search.time_ms.is_empty() {
+        if filter.search.time_ms.is_empty() {
             let [since, until] =
-                [query.search.time_ms.start, query.search.time_ms.end].map(times::moment);
+                [filter.search.time_ms.start, filter.search.time_ms.end].map(times::moment);
             return Err(format!("since must be before until, but they are {since} and {until}"));
         }
-        let mut filter = Filter { query, recipients, in_doubt, scheduled, captured };
+
         filter.add_implied_conditions();
         Ok(filter)
     }
@@ -358,38 +324,12 @@ pub const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::H
 
 /// Parsed [`Terms`]. The database evaluates `search`, and `find.rs` evaluates the other fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Query {
+pub struct Filter {
     pub search: Search,
     pub id: Option<IdPart>,
     pub causes: Vec<String>,
     /// Matches only messages that were redriven and have had no attempt since.
     pub redriven: bool,
-}
-
-impl Query {
-    pub fn takes_cause(&self, cause: &str) -> bool {
-        self.causes.is_empty() || self.causes.iter().any(|wanted| cause_matches(wanted, cause))
-    }
-
-    /// Narrows the query to `states`. Returns `None` if it matches none of them.
-    pub fn within(mut self, states: &[State]) -> Option<Query> {
-        self.search.states =
-            states.iter().copied().filter(|state| self.search.takes(*state)).collect();
-        if self.search.states.is_empty() { None } else { Some(self) }
-    }
-}
-
-impl From<Search> for Query {
-    fn from(search: Search) -> Self {
-        Query { search, ..Query::default() }
-    }
-}
-
-/// A query with the conditions on recipients, which the released [`Query`] has no fields for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Filter {
-    pub query: Query,
-    pub recipients: RecipientSearch,
     /// Matches only messages in doubt.
     pub in_doubt: bool,
     /// Matches only messages that wait for the end of their delay.
@@ -398,16 +338,29 @@ pub struct Filter {
     pub captured: bool,
 }
 
+impl From<Search> for Filter {
+    fn from(search: Search) -> Self {
+        Filter { search, ..Filter::default() }
+    }
+}
+
 impl Filter {
-    pub fn within(self, states: &[State]) -> Option<Filter> {
-        Some(Filter { query: self.query.within(states)?, ..self })
+    pub fn takes_cause(&self, cause: &str) -> bool {
+        self.causes.is_empty() || self.causes.iter().any(|wanted| cause_matches(wanted, cause))
+    }
+
+    /// Narrows the filter to `states`. Returns `None` if it matches none of them.
+    pub fn within(mut self, states: &[State]) -> Option<Filter> {
+        self.search.states =
+            states.iter().copied().filter(|state| self.search.takes(*state)).collect();
+        if self.search.states.is_empty() { None } else { Some(self) }
     }
 
     /// Adds the conditions that follow from the others. Naming the states lets the database use the
     /// small indexes of those states.
     fn add_implied_conditions(&mut self) {
-        let search = &mut self.query.search;
-        if !self.query.causes.is_empty() {
+        let search = &mut self.search;
+        if !self.causes.is_empty() {
             search.failed = true;
         }
         if !search.states.is_empty() {
@@ -425,17 +378,10 @@ impl Filter {
         }
     }
 
-    /// Returns the same filter with another search.
+    /// Returns the same filter with another search, which gets its conditions on recipients.
     pub fn with(&self, search: Search) -> Filter {
-        Filter { query: Query { search, ..self.query.clone() }, ..self.clone() }
-    }
-}
-
-/// A plain query matches each row by its own topic and key, so it doesn't follow an event to its
-/// copies.
-impl<Q: Into<Query>> From<Q> for Filter {
-    fn from(query: Q) -> Self {
-        Filter { query: query.into(), ..Filter::default() }
+        let recipients = self.search.recipients.clone();
+        Filter { search: Search { recipients, ..search }, ..self.clone() }
     }
 }
 

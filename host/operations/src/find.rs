@@ -5,8 +5,8 @@
 //! stopped. [`page`] searches one window, for a list. [`all`] continues until it has examined the
 //! whole outbox.
 //!
-//! An *event* is a message that fan-out copies. A [`Filter`] is a [`Query`] plus conditions on the
-//! recipients of such copies. The query's [`Search`] is the part that the database evaluates.
+//! An *event* is a message that fan-out copies. A [`Filter`]'s [`Search`] is the part that the
+//! database evaluates.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::bulk::BATCH;
 use super::fields::FieldSearch;
-use super::filter::{Filter, IdPart, Query, UNDELIVERED};
+use super::filter::{Filter, IdPart, UNDELIVERED};
 use super::format::{counted, is_in_doubt, number};
 use super::linked::without_copies;
 use super::stable_ids::row_id;
@@ -68,17 +68,6 @@ impl Count {
     }
 }
 
-/// Searches one window, and loads at most `limit` matches.
-pub async fn page(
-    store: &dyn OutboxAdmin,
-    query: &Query,
-    after: Option<MessageId>,
-    limit: usize,
-) -> Result<Found, OutboxError> {
-    let time_for_more_windows = Duration::ZERO;
-    page_of(Rows::Messages, store, &query.clone().into(), after, limit, time_for_more_windows).await
-}
-
 /// Whether a page lists every message, or groups copies under their event.
 #[derive(Clone, Copy)]
 pub enum Rows {
@@ -102,8 +91,8 @@ impl Rows {
     }
 }
 
-/// Like [`page`], but searches further windows until the page is full or `time_limit` has passed.
-pub async fn page_of(
+/// Searches window by window, until it has `limit` matches or `time_limit` has passed.
+pub async fn page(
     rows: Rows,
     store: &dyn OutboxAdmin,
     filter: &Filter,
@@ -113,7 +102,7 @@ pub async fn page_of(
 ) -> Result<Found, OutboxError> {
     let started = Instant::now();
     let filter = resolve_filter(store, filter).await?;
-    let query = &filter.query;
+
     // One match more than `COUNT_MAX` shows that the count is "more than" that. `stopped_at` is
     // `None` once no message is left to examine.
     let (Scanned { mut ids, mut stopped_at }, mut searched) =
@@ -145,12 +134,12 @@ pub async fn page_of(
     // First, the text may be a key. If keys have an index, add that key's delivered messages.
     let is_first_page = after.is_none();
     if is_first_page
-        && query.search.keys.is_empty()
-        && let Some(text) = query.search.text.clone()
+        && filter.search.keys.is_empty()
+        && let Some(text) = filter.search.text.clone()
         && let Some(mut by_key) = filter.clone().within(&[State::Delivered])
         && store.finds_keys().await?
     {
-        by_key.query.search.keys = vec![text];
+        by_key.search.keys = vec![text];
         let (mut older, _) = scan_window(store, &by_key, stopped_at, limit).await?;
         older.ids.truncate(free_rows);
         found.count.count += older.ids.len() as u64;
@@ -158,7 +147,7 @@ pub async fn page_of(
         found.messages.extend(store.listed(&older.ids, Extent::ROWS).await?);
     }
     // Second, delivered messages may have filled the windows, so search again without them.
-    let includes_delivered = query.search.takes(State::Delivered);
+    let includes_delivered = filter.search.takes(State::Delivered);
     if includes_delivered && let Some(undelivered) = filter.clone().within(&UNDELIVERED) {
         let (mut older, _) = scan_window(store, &undelivered, stopped_at, limit).await?;
         older.ids.truncate(free_rows);
@@ -208,16 +197,6 @@ impl<'a> Scan<'a> {
 /// Returns the first `limit` matches in the whole outbox.
 pub async fn all(
     store: &dyn OutboxAdmin,
-    query: &Query,
-    after: Option<MessageId>,
-    limit: usize,
-) -> Result<Vec<MessageId>, OutboxError> {
-    all_of(store, &query.clone().into(), after, limit).await
-}
-
-/// Like [`all`], for a filter.
-pub async fn all_of(
-    store: &dyn OutboxAdmin,
     filter: &Filter,
     after: Option<MessageId>,
     limit: usize,
@@ -233,10 +212,13 @@ pub async fn all_of(
     Ok(ids)
 }
 
-/// Counts the messages that a purge of `query` would delete. A purge keeps a dead letter that
+/// Counts the messages that a purge of `filter` would delete. A purge keeps a dead letter that
 /// blocks its key.
-pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, OutboxError> {
-    let mut scan = Scan::new(store, &query.clone().into(), None).await?;
+pub async fn count_purgeable(
+    store: &dyn OutboxAdmin,
+    filter: &Filter,
+) -> Result<Count, OutboxError> {
+    let mut scan = Scan::new(store, filter, None).await?;
     let mut count = 0;
     while count <= COUNT_MAX
         && let Some(ids) = scan.next(COUNT_MAX + 1).await?
@@ -281,47 +263,49 @@ pub(super) async fn captured_among(
 /// Like [`scan_window`], without the filter `captured`.
 async fn scan_for_candidates(
     store: &dyn OutboxAdmin,
-    Filter { query, recipients, in_doubt, scheduled, captured: _ }: &Filter,
+    filter: &Filter,
     after: Option<MessageId>,
     enough: usize,
 ) -> Result<(Scanned, u32), OutboxError> {
-    let size = if query.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
-    let Some(remaining) = ids_after(after, query.search.oldest_first) else {
+    let Filter { in_doubt, scheduled, .. } = filter;
+    let size = if filter.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
+    let Some(remaining) = ids_after(after, filter.search.oldest_first) else {
         return Ok((Scanned::default(), size));
     };
-    let mut search = Search { ids: overlap(&query.search.ids, &remaining), ..query.search.clone() };
+    let mut search =
+        Search { ids: overlap(&filter.search.ids, &remaining), ..filter.search.clone() };
     search.not_due |= scheduled;
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
     }
     // This is set for a text such as `payload.order=7`.
     let field_search = search.text.as_deref().and_then(FieldSearch::parse);
-    let filters_by_failure = !query.causes.is_empty() || query.redriven || *in_doubt || *scheduled;
+    let filters_by_failure =
+        !filter.causes.is_empty() || filter.redriven || *in_doubt || *scheduled;
     if !filters_by_failure {
         let limit = enough.min(size as usize) as u32;
         return match field_search {
-            Some(field) => field.scan(store, &search, recipients, size).await,
-            None => Ok((recipients.scan(store, &search, size, limit).await?, size)),
+            Some(field) => field.scan(store, &search, size).await,
+            None => Ok((store.scan(&search, size, limit).await?, size)),
         };
     }
 
     // The database cannot evaluate those filters, so load each match's last failure, and apply them
     // here.
     let (mut scanned, mut listed, size) = if let Some(field) = field_search {
-        let (scanned, size) = field.scan(store, &search, recipients, size).await?;
+        let (scanned, size) = field.scan(store, &search, size).await?;
         let listed = store.listed(&scanned.ids, Extent::CAUSES).await?;
         (scanned, listed, size)
     } else {
-        let (scanned, listed) =
-            recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
+        let (scanned, listed) = store.scan_failures(&search, size, COUNT_MAX as u32).await?;
         // A scan that stops at its limit has not examined the whole window.
         let has_ended_early = scanned.ids.len() == COUNT_MAX;
         (scanned, listed, if has_ended_early { COUNT_MAX as u32 } else { size })
     };
     listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
-    listed.retain(|message| !query.redriven || message.is_redriven());
-    if !query.causes.is_empty() {
-        listed.retain(|message| query.takes_cause(&message.cause()));
+    listed.retain(|message| !filter.redriven || message.is_redriven());
+    if !filter.causes.is_empty() {
+        listed.retain(|message| filter.takes_cause(&message.cause()));
     }
     listed.retain(|message| {
         !scheduled || (message.summary.attempts == 0 && message.summary.reason.is_none())
@@ -348,18 +332,17 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
 /// Completes a filter with facts from the database: what its ID refers to, and whether there are
 /// any endpoints.
 async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, OutboxError> {
-    let query = &given.query;
-    let mut filter = Filter { query: resolve_id(store, query).await?, ..given.clone() };
-    let finds_copies = given.recipients.copies != Copies::None;
+    let mut filter = resolve_id(store, given).await?;
+    let finds_copies = given.search.recipients.copies != Copies::None;
     if !finds_copies {
         return Ok(filter);
     }
-    let search = &mut filter.query.search;
+    let search = &mut filter.search;
     let includes_delivered = search.takes(State::Delivered);
     if includes_delivered && !search.keys.is_empty() {
         // Without endpoints, every copy has its event's key, so the index of keys can find it. If
         // the role may not read the endpoints, assume that there are some.
-        filter.recipients.outbox_has_no_endpoints = store
+        search.recipients.outbox_has_no_endpoints = store
             .list_endpoints(&EndpointFilter::default(), None, 1)
             .await
             .is_ok_and(|found| found.is_empty());
@@ -367,7 +350,7 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
     // Once an event has been copied, its own row is delivered or deleted. So if a filter has its ID
     // and a state such as `dead`, the operator means its copies, which are searched for instead.
     if !includes_delivered
-        && let Some(part) = &query.id
+        && let Some(part) = &given.id
         && let Some(id) = identified_id(store, part).await?
         && store
             .statuses(&[row_id(store, id).await?])
@@ -376,7 +359,7 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
             .all(|status| status.state == State::Delivered)
     {
         // Undo the conditions that `resolve_id` has added, since the copies have other IDs.
-        search.ids = query.search.ids.clone();
+        search.ids = given.search.ids.clone();
         search.id_end = None;
         search.headers.extend([Lineage::header_of_copies(id)]);
     }
@@ -397,29 +380,29 @@ async fn identified_id(
     }
 }
 
-/// Turns the query's `id` into a condition for the database. The digits are the start of an ID if
+/// Turns the filter's `id` into a condition for the database. The digits are the start of an ID if
 /// any message starts with them, and otherwise the end. A search text that starts an ID is treated
 /// as that ID too, because the primary key finds it at any age.
-async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, OutboxError> {
-    let mut query = query.clone();
-    let text_as_id = || query.search.text.as_ref()?.parse::<IdPart>().ok();
-    let Some(part) = query.id.clone().or_else(text_as_id) else { return Ok(query) };
+async fn resolve_id(store: &dyn OutboxAdmin, filter: &Filter) -> Result<Filter, OutboxError> {
+    let mut filter = filter.clone();
+    let text_as_id = || filter.search.text.as_ref()?.parse::<IdPart>().ok();
+    let Some(part) = filter.id.clone().or_else(text_as_id) else { return Ok(filter) };
     let by_prefix = Search { ids: id_range(store, &part).await?, ..Search::default() };
     let window = 1;
     let limit = 1;
     let is_prefix = !store.scan(&by_prefix, window, limit).await?.ids.is_empty();
-    let ids_with_prefix = overlap(&query.search.ids, &by_prefix.ids);
-    match query.id.take() {
-        Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids_with_prefix,
-        Some(_) => query.search.id_end = Some(part.as_end()),
+    let ids_with_prefix = overlap(&filter.search.ids, &by_prefix.ids);
+    match filter.id.take() {
+        Some(_) if is_prefix || part.whole().is_some() => filter.search.ids = ids_with_prefix,
+        Some(_) => filter.search.id_end = Some(part.as_end()),
         // The digits came from the text, which stays an ordinary search unless it starts an ID.
         None if is_prefix => {
-            query.search.ids = ids_with_prefix;
-            query.search.text = None;
+            filter.search.ids = ids_with_prefix;
+            filter.search.text = None;
         }
         None => {}
     }
-    Ok(query)
+    Ok(filter)
 }
 
 /// Returns the range of the IDs that start with `part`. For a full ID, the range has only its row.
@@ -518,8 +501,8 @@ pub fn describe_search_extent(
 
 /// Suggests the syntax `payload.NAME=VALUE` if the search text looks like a field with a value.
 /// Call it for a search that found nothing.
-pub fn field_advice(query: &Query) -> Option<String> {
-    let text = query.search.text.as_deref().filter(|text| FieldSearch::parse(text).is_none())?;
+pub fn field_advice(filter: &Filter) -> Option<String> {
+    let text = filter.search.text.as_deref().filter(|text| FieldSearch::parse(text).is_none())?;
     let (name, value) = text.split_once(['=', ':'])?;
     let name = name.trim().trim_start_matches("payload.").trim_matches('"');
     let is_name = name.starts_with(char::is_alphabetic)
@@ -531,9 +514,9 @@ pub fn field_advice(query: &Query) -> Option<String> {
 }
 
 /// Says how to speed up a search that may be for a key, if the outbox lacks the index.
-pub async fn index_advice(store: &dyn OutboxAdmin, query: &Query) -> Option<&'static str> {
-    let may_be_key = query.search.takes(State::Delivered)
-        && (!query.search.keys.is_empty() || query.search.text.is_some());
+pub async fn index_advice(store: &dyn OutboxAdmin, filter: &Filter) -> Option<&'static str> {
+    let may_be_key = filter.search.takes(State::Delivered)
+        && (!filter.search.keys.is_empty() || filter.search.text.is_some());
     let lacks_index = may_be_key && store.finds_keys().await.is_ok_and(|finds| !finds);
     lacks_index.then_some(
         "to find a delivered message of any age by its key, run \"outboxd migrate --index-keys\"",

@@ -53,8 +53,5 @@ pub mod responses;
 pub mod selected;
 pub mod shown_once;
 pub mod stable_ids;
-pub mod traffic;
 
 pub use error::OperationError;
-/// The released name of [`message_context`].
-pub use message_context as story;

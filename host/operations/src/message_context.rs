@@ -340,7 +340,7 @@ pub(super) fn ids_around(at_ms: i64, spread_ms: i64) -> RangeInclusive<Uuid> {
 
 #[cfg(test)]
 mod tests {
-    use outboxd_store::{MemoryMessage, MemoryStore};
+    use outboxd_fakes::{MemoryMessage, MemoryStore};
 
     use super::*;
 

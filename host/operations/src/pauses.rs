@@ -5,8 +5,8 @@
 //!
 //! - One for each of its topic patterns. These also stop topics that first appear later.
 //! - One for each of its known topics that isn't paused yet. Such a topic also gets an ordinary
-//!   pause. Resuming the plugin lifts only these pauses, so a topic
-//!   that was paused before stays paused.
+//!   pause. Resuming the plugin lifts only these pauses, so a topic that was paused before stays
+//!   paused.
 
 use std::collections::BTreeSet;
 

@@ -12,12 +12,12 @@
 use std::collections::BTreeMap;
 
 use outboxd_base::redact::MASK;
+use outboxd_core::ENDPOINT_URL;
 use outboxd_core::transcript::{Exchange, Transcript};
-use outboxd_core::{ENDPOINT_URL, MessageId};
-use outboxd_store::{EntryDetails, OutboxAdmin, OutboxError};
+use outboxd_store::HistoryEntry;
 use serde_json::{Value, json};
 
-use super::attempts::history_details;
+use super::attempts::full_history;
 use super::recording::Recording;
 use super::responses::{is_json, is_truncated, parseable_body};
 
@@ -47,13 +47,9 @@ pub struct Playback {
 }
 
 impl Playback {
-    pub async fn load(
-        store: &dyn OutboxAdmin,
-        id: MessageId,
-        recording: &Recording,
-    ) -> Result<Playback, OutboxError> {
+    pub fn new(recording: &Recording) -> Playback {
         let first_step = recording.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.step);
-        Ok(Playback::of(&history_details(store, id, &recording.message).await?, first_step))
+        Playback::of(&full_history(&recording.message), first_step)
     }
 
     /// Returns the replies with a different stand-in for each masked value. Otherwise, a plugin
@@ -80,7 +76,7 @@ impl Playback {
 
     /// Builds the playback from the steps from `first_step` on. A handler with checkpoints spreads
     /// its requests over several attempts, so each step is taken from the last attempt that ran it.
-    fn of(history: &[EntryDetails], first_step: u32) -> Playback {
+    fn of(history: &[HistoryEntry], first_step: u32) -> Playback {
         let mut playback = Playback::default();
         let mut prelude: &[Exchange] = &[];
         let mut attempt_of_prelude = 0;
@@ -88,8 +84,9 @@ impl Playback {
         let mut steps = BTreeMap::<u32, (usize, &[Exchange])>::new();
         let last_with_prelude =
             history.iter().rposition(|details| has_prelude(&details.transcript));
-        for (index, EntryDetails { entry, transcript, .. }) in history.iter().enumerate() {
-            // An older relay sends requests without storing a transcript. After such an attempt,
+        for (index, entry) in history.iter().enumerate() {
+            let transcript = &entry.transcript;
+            // An entry may lack the transcript of the requests that it sent. After such an attempt,
             // the earlier transcripts are out of date.
             let has_sent_request = entry.http_status.is_some() || entry.unanswered;
             if has_sent_request && transcript.is_empty() {

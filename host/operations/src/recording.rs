@@ -11,8 +11,6 @@ use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
 use serde_json::{Value, json};
 
 pub use super::anonymize::Redaction;
-/// The released name of [`Redaction`].
-pub use super::anonymize::Redaction as Strike;
 use super::anonymize::{REDACTED, replace_strings};
 use super::responses::{is_truncated, parseable_body};
 use outboxd_base::exact_json::ExactJson;

@@ -16,6 +16,7 @@ use super::audit_filters::AuditFilters;
 use super::causes::causes;
 use super::erase::Erasure;
 use super::fields::PAYLOADS_AT_ONCE;
+use super::filter::Filter;
 use super::find::COUNT_MAX;
 use super::format::short_id;
 use super::linked::LinkedMessage;
@@ -188,7 +189,7 @@ impl LiveCauses {
     pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, OutboxError> {
         // Without the counts of past attempts, the causes come only from the messages that exist.
         let no_past_attempts = Activity::empty(Period::Hour);
-        let all_topics = &[];
+        let all_topics = &Filter::default();
         let groups = causes(store, &no_past_attempts, all_topics).await?.groups;
         Ok(LiveCauses(groups.into_iter().map(|group| group.cause).collect()))
     }

@@ -60,7 +60,7 @@ pub(super) fn mismatch(
         return Some("key or ID");
     }
     let names = recorded.headers.iter().chain(&replayed.headers).map(|(name, _)| name.as_str());
-    // An earlier release may have recorded the attempt, with keys of another form.
+    // A stored attempt may have keys of another form.
     let rules = all.map(|content| KeyRule::of_key(header(content, KEY_HEADER)));
     let has_other_rule =
         matches!(rules, [Some(recorded), Some(replayed), _] if recorded != replayed);

@@ -10,7 +10,7 @@ use outboxd_store::{MessageDetail, OutboxAdmin, OutboxError, Search};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::attempts::history_details;
+use super::attempts::full_history;
 
 /// How many of the newest messages are searched for a sample.
 const WINDOW: u32 = 50_000;
@@ -153,9 +153,7 @@ impl Sample {
         };
         // The history entry has a truncated response. With `record = "full"`, the transcript has
         // more of it, so prefer that.
-        for (details, entry) in
-            history_details(store, id, &message).await?.into_iter().zip(&mut message.history)
-        {
+        for (details, entry) in full_history(&message).into_iter().zip(&mut message.history) {
             let Some(start) =
                 entry.response.as_deref().and_then(|response| response.strip_suffix('…'))
             else {

@@ -70,7 +70,7 @@ pub(crate) async fn row_id_before(
 
 #[cfg(test)]
 mod tests {
-    use outboxd_store::{MemoryMessage, MemoryStore};
+    use outboxd_fakes::{MemoryMessage, MemoryStore};
 
     use super::*;
 

@@ -56,10 +56,11 @@ impl Candidates {
         let (name, content) = read.await.map_err(|error| error.to_string())??;
         let text = content.manifest.as_deref().unwrap_or_default();
         let rules = ManifestRules {
+            settings: options.sandbox.plugin_settings.clone(),
             ceiling: options.ceiling.clone(),
             default_retry: options.default_policy.clone(),
         };
-        let manifest = rules.parse_for(&name, text, &options.sandbox.secrets)?;
+        let manifest = rules.parse(&name, text)?;
         let sandbox = SandboxOptions { slots: 1, pooling: Pooling::Off, ..options.sandbox.clone() };
         Ok((
             running,

@@ -68,10 +68,6 @@ pub use reload::{
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
 pub use serving::OverrideGuard;
-/// The former name of [`TestCase`].
-pub use test_cases::TestCase as Golden;
-/// The former name of [`read_test_cases`].
-pub use test_cases::read_test_cases as read_goldens;
 pub use test_cases::{TestCase, read_test_cases};
 
 /// The engine that runs the guests.

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_base::handler::Handler;
 use outboxd_base::plugins::CallControl;
+use outboxd_base::plugins::Handler;
 use outboxd_brokers::Brokers;
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, EventTypes, Message, Outcome, one_line};
@@ -82,13 +82,13 @@ pub struct Run {
 impl Run {
     fn new(report: Report, exchanges: &Exchanges, mocks: Option<Arc<Script>>) -> Run {
         let invoked = Invoked {
-            outcome: report.verdict.outcome,
+            outcome: report.result.outcome,
             requests: exchanges.take(),
             sends: match &mocks {
                 Some(mocks) => mocks.confirmed(),
                 None => exchanges.take_sends(),
             },
-            response_excerpt: report.response_excerpt,
+            response_excerpt: report.result.response_excerpt,
             published: report.published,
             saved: report.saved,
             cpu: report.cpu,
@@ -132,7 +132,7 @@ impl OnePlugin {
         Ok(OnePlugin {
             manifest,
             digest: content.digest,
-            handler: Arc::new(version_handler.clone()),
+            handler: version_handler.clone(),
             version_handler,
             brokers,
             load_time,
@@ -140,7 +140,7 @@ impl OnePlugin {
     }
 
     pub fn event_types(&self) -> Option<&EventTypes> {
-        self.version_handler.version.extras.event_types.as_ref()
+        self.version_handler.version.manifest.event_types.as_ref()
     }
 
     /// Puts a message's event type into its header, as a relay does. The error says why a relay

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::RetryPolicy;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
@@ -112,8 +112,11 @@ impl PluginHost {
             options.default_policy.clone(),
         );
         let registry = Arc::new(registry);
-        let rules =
-            ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy };
+        let rules = ManifestRules {
+            ceiling: options.ceiling,
+            default_retry: options.default_policy,
+            settings: sandbox.plugin_settings.clone(),
+        };
         let validator =
             Validator::new(sandbox, cache, options.trust, rules, options.missing_insert);
         let loader = Loader::new(options.dir, registry.clone(), validator);
@@ -237,7 +240,7 @@ impl PluginHost {
     }
 
     /// Returns the interface through which the relay calls plugins.
-    pub fn handlers(&self) -> Arc<dyn Handlers> {
+    pub fn handlers(&self) -> Arc<dyn Plugins> {
         self.registry.clone()
     }
 

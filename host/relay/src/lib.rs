@@ -4,12 +4,9 @@
 //! wasmtime and without broker clients.
 
 mod capacity;
-mod compat;
 pub mod delivery;
 pub mod maintenance;
 pub mod metrics;
 pub mod scheduler;
 #[cfg(feature = "otel")]
 pub mod traces;
-
-pub use compat::concurrency;

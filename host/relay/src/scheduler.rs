@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::gauge;
-use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
+use outboxd_base::plugins::Plugins;
 use outboxd_base::problems::{Report, Reports};
 use outboxd_base::schedule::Schedule;
 use outboxd_store::{OutboxAdmin, OutboxError, StoredSchedule, StoredSchedules, Tick};
@@ -100,7 +100,7 @@ fn add_to_stopped_gauge(schedule: &str, count: f64) {
 /// Sends the plugins' schedules to `known` whenever they change, until `end` is cancelled. The
 /// schedulers of thousands of outboxes then need not each compare them.
 pub async fn follow_until(
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     known: watch::Sender<Vec<Schedule>>,
     end: CancellationToken,
 ) {
@@ -154,7 +154,7 @@ impl Scheduler {
     pub async fn run(
         mut self,
         store: Arc<dyn OutboxAdmin>,
-        handlers: Arc<dyn Handlers>,
+        handlers: Arc<dyn Plugins>,
         end: CancellationToken,
     ) {
         let mut outage = Outage::new("publishing scheduled messages");
@@ -310,22 +310,19 @@ fn up_to_date_until(row: &StoredSchedule, timetable: &str, registered_ms: i64) -
 #[cfg(test)]
 mod tests {
     use outboxd_base::schedule::{SCHEDULED_AT_HEADER, Timetable};
-    use outboxd_store::{MemoryStore, MessageFilter};
+    use outboxd_fakes::MemoryStore;
+    use outboxd_store::MessageFilter;
 
     use super::*;
 
     const MINUTE: Duration = Duration::from_secs(60);
     const HOUR: Duration = Duration::from_secs(3600);
 
-    struct Plugins(arc_swap::ArcSwap<Vec<Schedule>>);
+    struct FakePlugins(arc_swap::ArcSwap<Vec<Schedule>>);
 
-    impl Handlers for Plugins {
-        fn route(&self, _: &str) -> Option<outboxd_base::handler::Route> {
+    impl outboxd_fakes::Routes for FakePlugins {
+        fn route(&self, _: &str) -> Option<outboxd_base::plugins::Route> {
             None
-        }
-
-        fn plugins(&self) -> usize {
-            1
         }
 
         fn schedules(&self) -> Vec<Schedule> {
@@ -346,10 +343,17 @@ mod tests {
     }
 
     /// Starts a relay's scheduler, which stops when the guard is dropped.
-    fn start(store: &Arc<MemoryStore>, cron: &str) -> (Arc<Plugins>, tokio_util::sync::DropGuard) {
-        let plugins = Arc::new(Plugins(Arc::new(report(cron)).into()));
+    fn start(
+        store: &Arc<MemoryStore>,
+        cron: &str,
+    ) -> (Arc<FakePlugins>, tokio_util::sync::DropGuard) {
+        let plugins = Arc::new(FakePlugins(Arc::new(report(cron)).into()));
         let end = CancellationToken::new();
-        tokio::spawn(Scheduler::default().run(store.clone(), plugins.clone(), end.clone()));
+        tokio::spawn(Scheduler::default().run(
+            store.clone(),
+            outboxd_fakes::plugins(plugins.clone()),
+            end.clone(),
+        ));
         (plugins, end.drop_guard())
     }
 

@@ -20,7 +20,7 @@ use super::filters::{self, Filters};
 use super::options::Global;
 use super::progress::Progress;
 use super::{output, pause, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// In an interactive shell, a filter that selects more messages than this needs confirmation.
 pub const UNCONFIRMED_MAX: u64 = 20;

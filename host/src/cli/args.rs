@@ -41,7 +41,7 @@ pub fn parse() -> Cli {
 fn exit(error: &clap::Error) -> ! {
     let args: Vec<_> = std::env::args_os().collect();
     if let Some(line) = suggest::correction(Cli::command(), &args, error) {
-        crate::process::logging::say_at("ERROR", &format!("outboxd: {line}"));
+        outboxd_daemon::process::logging::say_at("ERROR", &format!("outboxd: {line}"));
         std::process::exit(error.exit_code());
     }
     let text = error.to_string();
@@ -49,7 +49,7 @@ fn exit(error: &clap::Error) -> ! {
     if !error.use_stderr() || redacted == text {
         error.exit();
     }
-    crate::process::logging::say_at("ERROR", redacted.trim_end());
+    outboxd_daemon::process::logging::say_at("ERROR", redacted.trim_end());
     std::process::exit(error.exit_code())
 }
 

@@ -1,23 +1,24 @@
 //! The settings of `outboxd run --capture`, which records what plugins send instead of sending it.
 
 use outboxd_admin::operations::environment::allows_capture;
-use outboxd_egress::{Capture, HostPattern, PluginSettings, TcpPeer};
+use outboxd_egress::{Capture, HostPattern, TcpPeer};
+use std::sync::Arc;
 use tracing::{info, warn};
 
 use super::options::Global;
 use super::settings;
-use crate::config::{Config, Overrides, Purpose, Settings, WrongSettings};
+use outboxd_config::{Config, Overrides, Purpose, WrongSettings};
 
 /// Reads the configuration, in which secrets may be unavailable. `passed` has the values of
 /// `--pass`.
-pub fn load(global: &Global, overrides: Overrides, passed: &[String]) -> anyhow::Result<Settings> {
-    let mut settings = settings::load_all(global, overrides, Purpose::Outbox)?;
-    apply(&mut settings.config, passed).map_err(WrongSettings::one)?;
+pub fn load(global: &Global, overrides: Overrides, passed: &[String]) -> anyhow::Result<Config> {
+    let mut config = settings::load(global, overrides, Purpose::Outbox)?;
+    apply(&mut config, passed).map_err(WrongSettings::one)?;
     // If this is the wrong database, its messages must still be there for a replay.
-    settings.config.retention.delivered = None;
-    settings.config.retention.dead = None;
-    settings.topic_retention = Default::default();
-    Ok(settings)
+    config.retention.delivered = None;
+    config.retention.dead = None;
+    config.topic_retention = Default::default();
+    Ok(config)
 }
 
 fn apply(config: &mut Config, passed: &[String]) -> Result<(), String> {
@@ -44,8 +45,8 @@ fn apply(config: &mut Config, passed: &[String]) -> Result<(), String> {
     // Without a client for a broker, nothing can connect to it.
     let captured = config.brokers.extract_if(.., |name, _| !passed.contains(name));
     capture.protocols = captured.map(|(name, broker)| (name, broker.protocol)).collect();
-    let settings = PluginSettings { capture: Some(capture), ..config.plugin_settings().clone() };
-    config.secrets = config.secrets.clone().with_plugin_settings(settings);
+    Arc::make_mut(&mut config.plugin_settings).capture = Some(capture);
+    config.secrets = config.secrets.for_capture();
     config.traces = None;
     Ok(())
 }

@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 use super::options::Global;
 use super::settings::load_for_command;
 use super::{outbox, output};
-use crate::config::{Config, OutboxConfig, WrongSettings};
+use outboxd_config::{Config, OutboxConfig, WrongSettings};
 
 /// What a command does to an outbox, which decides what is checked before it runs.
 #[derive(Clone, Copy, PartialEq, Eq)]

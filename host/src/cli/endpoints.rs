@@ -17,7 +17,7 @@ use super::options::Global;
 use super::replay::describe_spread;
 use super::show_endpoints::{self, ListArgs, ShowArgs};
 use super::{filters, output, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// The largest `--secret-file`, in bytes.
 const SECRET_BYTES_MAX: u64 = 4096;
@@ -240,10 +240,15 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         EndpointsCommand::Enable { endpoint, resend: true, rate } => {
             let endpoint = endpoint.find(store).await?;
             // This also enables the endpoint.
-            let resent =
-                endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?)
-                    .await
-                    .map_err(command_error)?;
+            let resent = endpoints::resend(
+                store,
+                &operator,
+                &endpoint,
+                rate,
+                filters::event_types(global)?.0,
+            )
+            .await
+            .map_err(command_error)?;
             let count = resent.count;
             report(
                 &endpoint,

@@ -17,8 +17,8 @@ use super::change::{self, ChangeGuard, Effect};
 use super::options::Global;
 use super::progress::Progress;
 use super::{outbox, output, settings, user};
-use crate::config::database_name::canonical_name;
-use crate::config::{Config, OutboxConfig, WrongSettings};
+use outboxd_config::database_name::canonical_name;
+use outboxd_config::{Config, OutboxConfig, WrongSettings};
 
 #[derive(Debug, Subcommand)]
 pub enum EnvironmentCommand {

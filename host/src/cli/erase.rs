@@ -13,7 +13,7 @@ use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::progress::Progress;
 use super::{filters, output, settings, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// Erases the messages that match the filters in `args`. `old_enough` comes from `--older-than`.
 pub async fn run(global: &Global, args: &PurgeArgs, old_enough: Range<i64>) -> anyhow::Result<()> {

@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use clap::Args;
 use outboxd_admin::operations::across::Named;
-use outboxd_admin::operations::causes::{Group, activity_of, causes_of};
+use outboxd_admin::operations::causes::{Group, activity_of, causes};
 use outboxd_admin::operations::format::{number, shown_cause};
 use outboxd_store::{Period, Store, Tallies};
 
@@ -49,7 +49,7 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
         };
         let is_of_all_relays = true;
         let activity = activity_of(filter, tallies, period, is_of_all_relays);
-        causes_of(&*store, &activity, filter).await
+        causes(&*store, &activity, filter).await
     };
     let causes = outboxes.causes(causes_in_outbox).await?;
     outbox::note_unavailable(&outboxes.unavailable);

@@ -14,7 +14,7 @@ use outboxd_store::OutboxAdmin;
 use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::settings;
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 pub(super) const HEADING: &str = "Filters (a message must match all)";
 
@@ -104,7 +104,7 @@ impl CommonFilters {
         let scheduled = self.scheduled.then(|| "true".to_owned());
         let captured = self.captured.then(|| "true".to_owned());
         // The length makes the compiler check that every term is here, except `endpoint`.
-        let values: [(&str, &[String]); Terms::ALL_NAMES.len() - 1] = [
+        let values: [(&str, &[String]); Terms::NAMES.len() - 1] = [
             ("text", self.text.as_slice()),
             ("id", self.id.as_slice()),
             ("state", &self.state),
@@ -141,7 +141,7 @@ pub fn routing(global: &Global) -> anyhow::Result<Vec<Routing>> {
 
 /// Reads from the manifests which event types each plugin handles.
 pub fn event_types(global: &Global) -> anyhow::Result<PluginTypes> {
-    Ok(PluginFolder::read(&settings::load_for_command(global)?).types)
+    Ok(PluginTypes(PluginFolder::read(&settings::load_for_command(global)?).routing))
 }
 
 pub fn parse(global: &Global, terms: &Terms) -> anyhow::Result<Filter> {

@@ -13,8 +13,8 @@ use super::migrate::MigrateArgs;
 use super::options::Global;
 use super::plugin::EDITOR_FILES;
 use super::{migrate, output, settings};
-use crate::config::database_name::{canonical_name, passwords, without_password};
-use crate::config::{DATABASE_DEFAULT, WrongSettings};
+use outboxd_config::database_name::{canonical_name, passwords, without_password};
+use outboxd_config::{DATABASE_DEFAULT, WrongSettings};
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -75,7 +75,7 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
         args.folder
     ));
     if !is_here {
-        output::line(format!("  cd {}", output::shell_quote(&folder.to_string())));
+        output::line(format!("  cd {}", shlex::try_quote(&folder.to_string())?));
     }
     if let Some(env_url) = &env_url
         && let Some(written_url) = &global.database
@@ -119,7 +119,7 @@ async fn create_project(
     std::env::set_current_dir(folder).with_context(|| format!("cannot enter {folder:?}"))?;
     let migrated = migrate::migrate(global, MigrateArgs::default()).await;
     let database_description =
-        settings::load_for_command(global).map(|config| crate::daemon::described(&config));
+        settings::load_for_command(global).map(|config| outboxd_daemon::described(&config));
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
     // If the database is at fault, and not the settings, the error names it.
     match (migrated, database_description) {

@@ -90,17 +90,16 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let mut outboxes = outbox::open_all(global).await?;
     let after = args.after.map(MessageId);
     let limit = args.limit as usize;
-    let query = &filter.query;
     // JSON lists every message, and a table groups copies under their event. JSON has no place to
     // say how far the search got, so it waits for a full page.
     let (rows, time_limit) =
         if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
     // The outbox is searched in windows of messages, until the page is full or the time is up. A
     // search for text is expensive, so it gets no time, and stops after the first window.
-    let time_limit = if query.search.text.is_some() { Duration::ZERO } else { time_limit };
+    let time_limit = if filter.search.text.is_some() { Duration::ZERO } else { time_limit };
     let started = Instant::now();
     let page = |store: Store| async move {
-        find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await
+        find::page(rows, &*store.admin, filter, after, limit, time_limit).await
     };
     let found = outboxes.search(limit, page).await?;
     // `older` is a preview of matches beyond this page, which a flood of newer messages would hide.
@@ -112,7 +111,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         output::json(&messages)?;
     } else if messages.is_empty() {
         output::line("no messages");
-        if let Some(advice) = find::field_advice(query) {
+        if let Some(advice) = find::field_advice(filter) {
             output::note(&advice);
         }
         if let Some(store) = outbox::single_store(&outboxes) {
@@ -126,7 +125,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let was_slow = started.elapsed() >= Duration::from_secs(1);
     if (has_stopped_early || was_slow)
         && let Some(store) = outbox::single_store(&outboxes)
-        && let Some(advice) = find::index_advice(store, query).await
+        && let Some(advice) = find::index_advice(store, filter).await
     {
         output::note(advice);
     }

@@ -14,11 +14,11 @@ use super::change::ChangeGuard;
 use super::options::Global;
 use super::upgrade::Upgrades;
 use super::{outbox, output, settings};
-use crate::config::database_name::without_password;
-use crate::config::{
+use outboxd_config::database_name::without_password;
+use outboxd_config::{
     Cluster, Config, MigrateMode, OutboxConfig, OutboxSource, Overrides, Purpose, WrongSettings,
 };
-use crate::daemon::outbox_options;
+use outboxd_daemon::outbox_options;
 
 #[derive(Debug, Default, Args)]
 pub struct MigrateArgs {
@@ -46,11 +46,11 @@ pub struct MigrateArgs {
 }
 
 pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
-    let settings = settings::load_all(global, Overrides::default(), Purpose::Outbox)?;
+    let settings = settings::load(global, Overrides::default(), Purpose::Outbox)?;
     if args.print {
-        return print_sql(global, &settings.config, &args).await;
+        return print_sql(global, &settings, &args).await;
     }
-    let guard = &ChangeGuard::with_config(global, settings.config);
+    let guard = &ChangeGuard::with_config(global, settings);
     let upgrades = Upgrades::new(global, &guard.config);
     let migrated = migrate_all(global, guard, &upgrades, &args).await;
     upgrades.finish().await;

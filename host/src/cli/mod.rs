@@ -60,11 +60,10 @@ use outboxd_core::machine::{Budget, Requested};
 use args::Command;
 use options::Global;
 // Exported for tests/fuzz.
-pub use crate::config::WrongSettings;
-pub use crate::config::database_name::without_password;
+pub use outboxd_config::WrongSettings;
 pub use show_message::format_message;
 
-use crate::process::logging;
+use outboxd_daemon::process::logging;
 
 /// Runs the command and returns the exit code: 0 for success, 1 for failure, and 2 for invalid
 /// usage or configuration.

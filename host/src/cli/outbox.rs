@@ -21,8 +21,10 @@ use outboxd_store::{
 use super::options::Global;
 use super::output;
 use super::settings::load_for_command;
-use crate::config::{Cluster, Config, DATABASE_DEFAULT, OutboxConfig, OutboxSource, WrongSettings};
-use crate::daemon::{Watcher, outbox_options};
+use outboxd_config::{
+    Cluster, Config, DATABASE_DEFAULT, OutboxConfig, OutboxSource, WrongSettings,
+};
+use outboxd_daemon::{Watcher, outbox_options};
 
 /// How long to wait for each of several outboxes to respond before it counts as unavailable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

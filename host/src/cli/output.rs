@@ -12,8 +12,8 @@ use outboxd_core::one_line;
 use serde::Serialize;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::process::logging;
 pub use outboxd_base::times::{moment, relative, span};
+use outboxd_daemon::process::logging;
 
 /// Prints a line to stdout. If that fails, the process exits: with 0 if the reader has closed the
 /// pipe, as `head` does, and otherwise with 1.
@@ -262,16 +262,6 @@ pub fn indented(text: &str, spaces: usize) -> String {
         .replace('\n', &format!("\n{:spaces$}", ""))
 }
 
-/// Quotes a word for the shell, if necessary.
-pub(super) fn shell_quote(word: &str) -> String {
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
-    if word.chars().all(is_plain) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -313,11 +303,5 @@ mod tests {
             [fit("注文作成", 5), fit("注文作成", 6), fit("orders", 5)],
             ["注文…", "注文… ", "orde…"]
         );
-    }
-
-    #[test]
-    fn a_word_is_quoted_for_the_shell_only_if_necessary() {
-        assert_eq!(shell_quote("a/shop-1"), "a/shop-1");
-        assert_eq!(shell_quote("it's here"), r"'it'\''s here'");
     }
 }

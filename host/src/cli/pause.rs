@@ -14,7 +14,7 @@ use super::change::{self, Effect, command_error};
 use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::{filters, outbox, output, settings, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {

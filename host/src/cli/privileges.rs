@@ -9,8 +9,8 @@ use outboxd_store::{Feature, Privileges};
 use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::{outbox, output, settings};
-use crate::config::{Overrides, Purpose, WrongSettings};
-use crate::daemon::outbox_options;
+use outboxd_config::{Overrides, Purpose, WrongSettings};
+use outboxd_daemon::outbox_options;
 
 #[derive(Debug, Args)]
 pub struct PrivilegesArgs {
@@ -35,8 +35,7 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
         args.producer = Some("producer".into());
     }
     let overrides = Overrides { plugins: args.plugins, ..Overrides::default() };
-    let settings = settings::load_all(global, overrides, Purpose::Outbox)?;
-    let config = &settings.config;
+    let config = &settings::load(global, overrides, Purpose::Outbox)?;
     let cluster = outbox::citus_cluster(config);
     let outbox = match cluster {
         Some(cluster) => cluster.coordinator.clone(),
@@ -56,7 +55,7 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
         output::note(&format!("the relay may need more: {why}"));
     }
     let relay_features =
-        [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
+        [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &config.limits)].concat();
     for (role, features) in [
         (args.relay, &relay_features[..]),
         (args.producer, &[Feature::Publishing, Feature::Cancelling]),

@@ -15,7 +15,7 @@ use outboxd_store::{ErrorCause, StoreOptions, classify_error, primary_url};
 
 use super::options::{Global, content_type, duration, name_and_value};
 use super::{outbox, output, settings};
-use crate::config::{Config, OutboxConfig, WrongSettings};
+use outboxd_config::{Config, OutboxConfig, WrongSettings};
 
 /// The most lines of `--lines` that are in memory at once.
 const BATCH_LINES_MAX: usize = 1000;
@@ -67,7 +67,7 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let (config, outbox) = choose_outbox(global, &args).await?;
     // Refuse an outbox that belongs to another environment.
     super::change::ChangeGuard::new(global)?.check_owner_if_readable(&outbox).await?;
-    let options = crate::daemon::outbox_options(&config, &outbox)?;
+    let options = outboxd_daemon::outbox_options(&config, &outbox)?;
     if args.lines {
         return publish_lines(&config, &outbox, &options, &args).await;
     }

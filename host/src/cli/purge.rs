@@ -15,7 +15,7 @@ use super::change::{self, Effect};
 use super::options::Global;
 use super::progress::Progress;
 use super::{output, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// The most rows that one statement deletes.
 const BATCH: u32 = 1000;

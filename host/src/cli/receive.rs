@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::output;
-use crate::process::logging;
+use outboxd_daemon::process::logging;
 
 #[derive(Clone, Debug, Args)]
 #[command(

@@ -50,7 +50,7 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
         Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
     let redaction = Redaction { fields: args.strike, usual: args.redact };
     let topic = &recording.message.summary.topic;
-    let mut playback = Playback::load(&*store, id, &recording).await?;
+    let mut playback = Playback::new(&recording);
     // For a failed message to pass the test, the target must accept what it rejected. So the
     // recorded failure is replaced with a success.
     if args.expect == "success" && recording.message.summary.state != "delivered" {

@@ -11,8 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::config::database_name::canonical_name;
-use crate::config::{Config, WrongSettings};
+use outboxd_config::database_name::canonical_name;
+use outboxd_config::{Config, WrongSettings};
 
 /// The timeout for commands that also work without a relay.
 const TIMEOUT: Duration = Duration::from_secs(2);

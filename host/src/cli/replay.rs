@@ -23,7 +23,7 @@ use super::filters::CommonFilters;
 use super::options::Global;
 use super::progress::Progress;
 use super::{output, pause, settings, user};
-use crate::config::{Config, Overrides, Purpose, WrongSettings};
+use outboxd_config::{Config, Overrides, Purpose, WrongSettings};
 
 #[derive(Debug, Args)]
 pub struct ReplayArgs {
@@ -105,7 +105,6 @@ async fn replay_in(
     let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms())
         .await
         .map_err(command_error)?;
-    replay = replay.with_types(folder.types.clone());
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
     }

@@ -9,7 +9,7 @@ use outboxd_store::OutboxAdmin;
 
 use super::options::name_and_value;
 use super::output;
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// The largest `--response-body` file, in bytes. It is half of a test case's size limit.
 const BODY_BYTES_MAX: u64 = 1 << 20;

@@ -13,10 +13,10 @@ use super::args::RunArgs;
 use super::change::ChangeGuard;
 use super::options::Global;
 use super::{capture, outbox, output, settings};
-use crate::config::print;
-use crate::config::{Overrides, Purpose};
-use crate::daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
-use crate::process::shutdown;
+use outboxd_config::print;
+use outboxd_config::{Overrides, Purpose};
+use outboxd_daemon::process::shutdown;
+use outboxd_daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
 
 pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
@@ -24,13 +24,12 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     // The daemon calls this function again on SIGHUP, to reload the configuration.
     let load = Box::new(move || match args.capture {
         true => capture::load(&flags, overrides.clone(), &args.pass),
-        false => settings::load_all(&flags, overrides.clone(), Purpose::Plugins),
+        false => settings::load(&flags, overrides.clone(), Purpose::Plugins),
     });
-    let settings = load()?;
-    let config = &settings.config;
+    let config = &load()?;
     let options = store_options(config)?;
     if args.check {
-        output::line(print::settings(&settings));
+        output::line(print::settings(config));
         return Ok(ExitCode::SUCCESS);
     }
     if args.capture {
@@ -54,15 +53,15 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     if args.once {
         // Without `[outboxes]`, the configuration has a single database.
         let stopped = if config.outboxes.is_empty() {
-            deliver_once(&settings, &options, required, &shutdown).await?
+            deliver_once(config, &options, required, &shutdown).await?
         } else {
-            deliver_all_once(&settings, required, &shutdown).await?
+            deliver_all_once(config, required, &shutdown).await?
         };
         return Ok(exit_code(stopped));
     }
     // Only the daemon records metrics, because their samples pile up unless it aggregates them.
     let metrics = metrics::install().context("cannot start metrics")?;
-    match Daemon::open(settings, &options, required, load, metrics, &shutdown).await? {
+    match Daemon::open(config.clone(), &options, required, load, metrics, &shutdown).await? {
         Some(daemon) => Ok(exit_code(daemon.run(shutdown).await)),
         // A signal stopped the relay while it was starting.
         None => Ok(ExitCode::SUCCESS),

@@ -8,13 +8,12 @@ use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::redact;
 use outboxd_base::toml_reader::plain_table;
 use secrecy::ExposeSecret;
+use std::sync::Arc;
 use tracing::warn;
 
 use super::options::Global;
-use crate::config::database_name::passwords;
-use crate::config::{
-    self, Config, Environment, OutboxSource, Overrides, Purpose, Settings, WrongSettings,
-};
+use outboxd_config::database_name::passwords;
+use outboxd_config::{self, Config, Environment, OutboxSource, Overrides, Purpose, WrongSettings};
 
 /// Parses a command-line argument. An error gets exit code 2.
 pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
@@ -25,17 +24,7 @@ pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T>
 /// `overrides` has the command's own flags. With `Purpose::Plugins` every secret must have a value,
 /// and with `Purpose::Outbox` secrets may be unavailable.
 pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
-    Ok(load_all(global, overrides, purpose)?.config)
-}
-
-/// Like [`load`], but also returns the settings that are not in `Config`, such as shared limits.
-pub fn load_all(
-    global: &Global,
-    overrides: Overrides,
-    purpose: Purpose,
-) -> anyhow::Result<Settings> {
-    let (settings, path) = read(global, overrides, purpose)?;
-    let config = &settings.config;
+    let (config, path) = read(global, overrides, purpose)?;
     if config.ignores_outboxes {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
@@ -45,13 +34,14 @@ pub fn load_all(
             )
         });
     }
-    Ok(settings)
+    Ok(config)
 }
 
 /// Reads the configuration for `plugin check DIR` and `plugin test`, which send nothing. Database
 /// URLs may be unavailable, and missing secrets get dummy values.
 pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
-    let config = load_without_database(global)?;
+    let mut config = load_without_database(global)?;
+    Arc::make_mut(&mut config.plugin_settings).only_checks = true;
     Ok(Config { secrets: config.secrets.for_checks(), ..config })
 }
 
@@ -63,9 +53,12 @@ pub fn load_without_database(global: &Global) -> anyhow::Result<Config> {
 /// Like [`load_without_database`], with the command's own flags.
 pub fn load_without_database_with(global: &Global, overrides: Overrides) -> anyhow::Result<Config> {
     // Act as if `--database` named the default, so that the configured URLs aren't needed.
-    let global =
-        Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
-    Ok(read(&global, overrides, Purpose::Outbox)?.0.config)
+    let global = Global {
+        database: Some(outboxd_config::DATABASE_DEFAULT.into()),
+        outbox: None,
+        ..global.clone()
+    };
+    Ok(read(&global, overrides, Purpose::Outbox)?.0)
 }
 
 /// Returns the URL that the file names, even if a flag or a variable takes precedence.
@@ -92,7 +85,7 @@ fn read(
     global: &Global,
     mut overrides: Overrides,
     purpose: Purpose,
-) -> anyhow::Result<(Settings, PathBuf)> {
+) -> anyhow::Result<(Config, PathBuf)> {
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     overrides.outbox = global.outbox.clone();
@@ -105,14 +98,14 @@ fn read(
         Err(error) => return Err(WrongSettings::one(format!("cannot read {path:?}: {error}"))),
     };
     let file = text.as_deref().map(|text| (path.as_path(), text));
-    let settings = config::resolve_settings(file, overrides, &Environment::of_process(), purpose)
+    let config = outboxd_config::resolve(file, overrides, &Environment::of_process(), purpose)
         .map_err(WrongSettings)?;
-    redact_secrets_of(&settings);
-    Ok((settings, path))
+    redact_secrets_of(&config);
+    Ok((config, path))
 }
 
 /// Keeps every secret of the configuration out of logs, errors and the history of messages.
-fn redact_secrets_of(Settings { config, limits, .. }: &Settings) {
+fn redact_secrets_of(config: &Config) {
     let mut secrets = config.secrets.values();
     secrets.extend(config.admin_token.clone());
     secrets.extend(config.admin_read_only_token.clone());
@@ -130,7 +123,11 @@ fn redact_secrets_of(Settings { config, limits, .. }: &Settings) {
     let urls = config.listen_database.iter().chain([&config.database]).map(String::as_str);
     let urls = urls.chain(config.outboxes.iter().flat_map(OutboxSource::urls));
     let urls = urls.chain(
-        limits.values().flat_map(|limit| &limit.outbox).map(|outbox| outbox.database.as_str()),
+        config
+            .limits
+            .values()
+            .flat_map(|limit| &limit.outbox)
+            .map(|outbox| outbox.database.as_str()),
     );
     let url_passwords = urls.flat_map(|url| passwords(url).into_iter().map(|range| &url[range]));
     redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(url_passwords));

@@ -12,7 +12,7 @@ use super::args::StatsArgs;
 use super::options::Global;
 use super::topic_routes::TopicRoutes;
 use super::{outbox, output, relay_api, settings};
-use crate::config::{Config, Overrides, Purpose};
+use outboxd_config::{Config, Overrides, Purpose};
 
 /// The counts and the status of one topic. The field names are those of `--json`.
 #[derive(Serialize)]

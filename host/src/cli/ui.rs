@@ -9,7 +9,7 @@ use secrecy::ExposeSecret as _;
 
 use super::options::Global;
 use super::{output, relay_api, settings};
-use crate::config::Overrides;
+use outboxd_config::Overrides;
 
 /// Timeout for the relay's response.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 use super::options::Global;
 use super::outbox;
 use super::plugin::check_folder;
-use crate::config::{Config, OutboxConfig};
+use outboxd_config::{Config, OutboxConfig};
 
 /// How long a running relay may still claim after an upgrade. Its last check of the outbox is valid
 /// for a second, and its settles may claim successors a little longer.

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use outboxd_admin::operations::actor::{Person, Via};
 use outboxd_base::platform;
 
-use crate::process::logging;
+use outboxd_daemon::process::logging;
 
 /// Identifies the user as `user@host`, for the audit log. Under `sudo`, it is the user who called
 /// `sudo`.
@@ -38,7 +38,7 @@ pub fn ask_yes_no(question: &str) -> bool {
 /// Fails unless the user confirms a change that can't be undone. A script must pass `--yes`.
 pub fn confirm(question: &str, has_yes: bool) -> anyhow::Result<()> {
     if !has_yes && !is_interactive() {
-        return Err(crate::config::WrongSettings::one(format!("{question} Add --yes to confirm")));
+        return Err(outboxd_config::WrongSettings::one(format!("{question} Add --yes to confirm")));
     }
     anyhow::ensure!(has_yes || ask_yes_no(question), "nothing was changed");
     Ok(())

@@ -39,16 +39,16 @@ pub(crate) const IS_CANCELLATION: &str = "(length(c.key) = 36 or c.key like '% d
 
 /// A cancellation record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Cancellation {
-    pub(crate) id: MessageId,
-    pub(crate) kind: Kind,
-    pub(crate) topic: String,
+pub struct Cancellation {
+    pub id: MessageId,
+    pub kind: Kind,
+    pub topic: String,
 }
 
 /// What the record means. Each comment starts with the format of the row's key, where `ID` is the
 /// ID of the cancelled message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// `ID`: the message was in flight or already delivered. Claims skip it and its copies
     /// (`not_cancelled.sql`).
     Started,
@@ -69,7 +69,7 @@ pub(crate) enum Kind {
 
 impl Cancellation {
     /// The key of its row in the control table.
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         let id = self.id;
         match &self.kind {
             Kind::Started => id.to_string(),
@@ -81,7 +81,7 @@ impl Cancellation {
     }
 
     /// Returns `None` for a row that somebody else put into the control table.
-    pub(crate) fn parse(topic: String, key: &str) -> Option<Cancellation> {
+    pub fn parse(topic: String, key: &str) -> Option<Cancellation> {
         let (id, suffix) = key.split_at_checked(ID_BYTES)?;
         let kind = match suffix {
             "" => Kind::Started,
@@ -118,7 +118,7 @@ impl Cancellation {
 
 /// What has happened to a cancelled message that is no longer in flight.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub enum Fate {
     /// It is waiting or dead.
     Undelivered,
     /// A plugin delivered it, so it has no copies.
@@ -130,33 +130,33 @@ pub(crate) enum Fate {
 }
 
 /// A copy or a follow-up, which the cancellation of one of its ancestors may affect.
-pub(crate) struct Descendant {
-    pub(crate) topic: String,
-    pub(crate) id: MessageId,
-    pub(crate) is_dead: bool,
-    pub(crate) ancestors: Ancestors,
+pub struct Descendant {
+    pub topic: String,
+    pub id: MessageId,
+    pub is_dead: bool,
+    pub ancestors: Ancestors,
 }
 
 /// A copy with a [`Kind::PastMaxWait`] record that is still waiting for its one attempt.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PastMaxWait {
-    pub(crate) id: MessageId,
-    pub(crate) topic: String,
-    pub(crate) key: Option<String>,
+pub struct PastMaxWait {
+    pub id: MessageId,
+    pub topic: String,
+    pub key: Option<String>,
     /// The key of the copy's original. It differs from `key` only in a copy for an endpoint.
-    pub(crate) original_key: Option<String>,
+    pub original_key: Option<String>,
 }
 
 /// A write that [`complete`] applies to a list of cancellations.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
     /// Deletes the messages, unless they are locked.
     DeleteMessages,
     /// Frees each key that has one of the messages at the head of its queue. If a key has several
     /// slots and a message holds another one, that is freed when the slots are next assigned.
     FreeKeys,
     /// Marks the delivered messages as expired. A replay then skips them unless it is given their
-    /// IDs. That also works with the replay of an older binary.
+    /// IDs.
     Expire,
     WriteRecords,
     DeleteRecords,
@@ -164,7 +164,7 @@ pub(crate) enum Step {
 
 /// The operations that [`complete`] needs from a database.
 #[async_trait]
-pub(crate) trait CancellationOperations: Sync {
+pub trait CancellationOperations: Sync {
     /// Lists the records that can be completed now. That excludes those whose message is in flight,
     /// and those of [`Kind::PastMaxWait`] whose message is still waiting for its attempt.
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, OutboxError>;
@@ -192,10 +192,7 @@ pub(crate) trait CancellationOperations: Sync {
 /// Completes at most `limit` cancellations, and returns how many. If it completes none, it returns
 /// the number of records that it wrote and of series members that it deleted, so that 0 always
 /// means that it made no progress.
-pub(crate) async fn complete(
-    store: &impl CancellationOperations,
-    limit: u32,
-) -> Result<u64, OutboxError> {
+pub async fn complete(store: &impl CancellationOperations, limit: u32) -> Result<u64, OutboxError> {
     // 1. Delete the cancelled messages that still exist, and then read their new state.
     let needs_deletion = |record: &Cancellation, fate| {
         fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait)

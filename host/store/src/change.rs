@@ -49,15 +49,15 @@ pub(crate) const DELETED: &str = "deleted";
 
 /// A settlement in the form that the statements take.
 #[derive(Clone)]
-pub(crate) struct Change {
-    pub(crate) id: MessageId,
-    pub(crate) lease_id: LeaseId,
-    pub(crate) state: &'static str,
+pub struct Change {
+    pub id: MessageId,
+    pub lease_id: LeaseId,
+    pub state: &'static str,
     /// The delay until a pending message is due.
-    pub(crate) after_ms: i64,
-    pub(crate) reason: Option<&'static str>,
-    pub(crate) error: Option<String>,
-    pub(crate) entry: NewHistoryEntry,
+    pub after_ms: i64,
+    pub reason: Option<&'static str>,
+    pub error: Option<String>,
+    pub entry: NewHistoryEntry,
     /// Whether the key's next message may start.
     pub(crate) frees_key: bool,
     /// Whether the topic is ordered. The next message then gets the slot immediately, unless the
@@ -66,17 +66,17 @@ pub(crate) struct Change {
     /// How long the key is paused.
     pub(crate) pause_ms: i64,
     /// Why the key is paused.
-    pub(crate) cause: Option<&'static str>,
+    pub cause: Option<&'static str>,
     /// The key's new count of consecutive failures, or `None` to leave it unchanged.
-    pub(crate) key_failures: Option<u32>,
+    pub key_failures: Option<u32>,
 }
 
 /// The new entry of `history`; the statement adds `at_ms`.
 #[derive(Clone, Serialize)]
-pub(crate) struct NewHistoryEntry {
-    pub(crate) attempt: u32,
+pub struct NewHistoryEntry {
+    pub attempt: u32,
     took_ms: u64,
-    pub(crate) result: &'static str,
+    pub result: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,9 +94,9 @@ pub(crate) struct NewHistoryEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) wait: Option<Wait>,
+    pub wait: Option<Wait>,
     #[serde(skip_serializing_if = "Carryover::is_empty")]
-    pub(crate) carryover: Carryover,
+    pub carryover: Carryover,
     #[serde(skip_serializing_if = "Option::is_none")]
     log: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -229,13 +229,13 @@ impl Change {
     }
 
     /// Whether the settlement changes the message's key.
-    pub(crate) fn updates_key(&self) -> bool {
+    pub fn updates_key(&self) -> bool {
         self.frees_key || self.pause_ms > 0 || self.key_failures.is_some()
     }
 
     /// Converts settlements, sorted by ID so that all statements lock rows in the same order. Fails
     /// on a release.
-    pub(crate) fn for_settle(
+    pub fn for_settle(
         settlements: &[Settlement],
         on_delivered: OnDelivered,
     ) -> Result<Vec<Self>, OutboxError> {
@@ -251,7 +251,7 @@ impl Change {
     }
 
     /// Converts releases, sorted by ID. Fails on any other transition.
-    pub(crate) fn for_release(released: &[Settlement]) -> Result<Vec<Self>, OutboxError> {
+    pub fn for_release(released: &[Settlement]) -> Result<Vec<Self>, OutboxError> {
         if released
             .iter()
             .any(|settlement| !matches!(settlement.transition, Transition::Released { .. }))
@@ -319,9 +319,12 @@ pub(crate) fn only_deletes(settlement: &Settlement, on_delivered: OnDelivered) -
 
 impl NewHistoryEntry {
     /// Returns the entry as it is stored, with the database's time.
-    pub(crate) fn to_stored(&self, at_ms: i64) -> HistoryEntry {
+    pub fn to_stored(&self, at_ms: i64) -> HistoryEntry {
         HistoryEntry {
             at_ms,
+            copies: self.copies.map(|copies| copies as u32),
+            log: self.log.clone(),
+            transcript: Transcript::default(),
             attempt: self.attempt,
             took_ms: self.took_ms,
             result: self.result.into(),

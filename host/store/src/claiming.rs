@@ -37,11 +37,11 @@ const ARRANGE_EVERY: u32 = 16;
 const STREAMS_MAX: usize = 1000;
 
 /// A claimed message, with what is stored about its earlier attempts.
-pub(crate) type ClaimedMessage = (Claim, Previous);
+pub type ClaimedMessage = (Claim, Previous);
 
 /// The state that a store keeps between claims.
 #[derive(Default)]
-pub(crate) struct ClaimState {
+pub struct ClaimState {
     claims_since_arranging: AtomicU32,
     /// Whether any key changed when keys were last arranged. If so, more new keys probably follow,
     /// and they should get slots before the relay runs out of work.
@@ -76,7 +76,7 @@ impl ClaimState {
 /// The operations that [`claim`] needs from a database. Each reads a topic's due messages from the
 /// given start position onwards.
 #[async_trait]
-pub(crate) trait ClaimOperations: Sync {
+pub trait ClaimOperations: Sync {
     /// Leases due messages. A message with a key is only taken if it has a slot.
     async fn lease_due(
         &self,
@@ -114,7 +114,7 @@ pub(crate) trait ClaimOperations: Sync {
 ///
 /// Once any message is leased, later errors are ignored. Returning an error would drop that
 /// message, which would then be stuck until its lease expires.
-pub(crate) async fn claim(
+pub async fn claim(
     store: &impl ClaimOperations,
     lanes: &[Lane],
     terms: ClaimTerms,
@@ -336,6 +336,6 @@ fn has_key_limits(lane: &Lane) -> bool {
 
 /// Splits the non-empty lanes into those without and those with per-key limits. Each kind has its
 /// own statement.
-pub(crate) fn split_by_key_limits(lanes: &[Lane]) -> (Vec<Lane>, Vec<Lane>) {
+pub fn split_by_key_limits(lanes: &[Lane]) -> (Vec<Lane>, Vec<Lane>) {
     lanes.iter().filter(|lane| lane.slots > 0).cloned().partition(|lane| lane.order == Order::None)
 }

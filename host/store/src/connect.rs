@@ -10,7 +10,6 @@ use outboxd_core::connection::SeenAddresses;
 use sqlx::sqlite::SqliteConnectOptions;
 
 use crate::error::{driver_error, with_timeout};
-use crate::memory::MemoryStore;
 use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
 use crate::sqlite::{Sqlite, open_error};
@@ -42,12 +41,7 @@ impl Store {
         Ok(Store { addresses, seen_addresses: options.seen_addresses.clone(), ..store })
     }
 
-    /// Makes an outbox in memory, for simulation and tests; see [`MemoryStore::put`].
-    pub fn memory(store: Arc<MemoryStore>) -> Self {
-        Self::from_backend(store)
-    }
-
-    pub(crate) fn from_backend<S: DeliveryStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
+    pub fn from_backend<S: DeliveryStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
         Store {
             outbox: store.clone(),
             admin: store,

@@ -1,14 +1,11 @@
 //! The interface through which a relay claims and settles messages.
-//!
-//! The type [`Held`] identifies a lease. It is unrelated to the state `held`, in which a message
-//! waits for others with its key.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{DelayedMessage, Position, Previous};
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Claim, Lane, Held, LeaseStatus, MessageId, Settlement};
 
 pub use crate::successors::{Settled, Successors};
 pub use crate::wake::WakeCause;
@@ -78,7 +75,8 @@ pub trait DeliveryStore: Send + Sync {
     /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must
     /// not repeat a message. `Lost` means that another relay may hold the message, so stop the call
     /// and don't settle.
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError>;
+    async fn renew(&self, held: &[Held], lease: Duration)
+    -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Writes the transitions whose lease is still held, and reports the others as `Lost`.
     /// `settlements` must not repeat a message or contain `Released`. In an ordered topic, a freed

@@ -19,33 +19,32 @@ use outboxd_core::{
 use crate::OutboxError;
 use crate::row::fence;
 
-/// The effects of a batch of results. Each has the [`Held`] of its message, which is the message ID
-/// and the lease ID that fence it. It is unrelated to the state `held`.
+/// The effects of a batch of results. Each is fenced by the [`Held`] of its message.
 #[derive(Clone, Default)]
-pub(crate) struct Effects {
-    pub(crate) copies: Vec<(Held, NewCopy)>,
+pub struct Effects {
+    pub copies: Vec<(Held, NewCopy)>,
     /// The other messages to publish: handlers' follow-ups and dead-letter events.
-    pub(crate) drafts: Vec<(Held, Draft)>,
+    pub drafts: Vec<(Held, Draft)>,
     /// The messages whose checkpoint is deleted.
-    pub(crate) checkpoints: Vec<Held>,
+    pub checkpoints: Vec<Held>,
 }
 
 /// How a copy differs from the message that it is copied from.
 #[derive(Clone, Default)]
-pub(crate) struct NewCopy {
-    pub(crate) topic: String,
+pub struct NewCopy {
+    pub topic: String,
     /// `None` keeps the message's key.
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// Added to the message's headers.
-    pub(crate) headers: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
     /// A prefix for the copy's dedup key, which keeps the copies of different endpoints apart. It
     /// is empty for a subscriber, whose copies have their own topic.
-    pub(crate) dedup_scope: String,
+    pub dedup_scope: String,
 }
 
 impl Effects {
     /// Collects the effects of these results.
-    pub(crate) fn of(settlements: &[Settlement]) -> Effects {
+    pub fn of(settlements: &[Settlement]) -> Effects {
         let mut effects = Effects::default();
         for settlement in settlements {
             let held = fence(settlement);
@@ -75,11 +74,11 @@ impl Effects {
         effects
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         !self.publishes() && self.checkpoints.is_empty()
     }
 
-    pub(crate) fn publishes(&self) -> bool {
+    pub fn publishes(&self) -> bool {
         !self.copies.is_empty() || !self.drafts.is_empty()
     }
 

@@ -33,7 +33,7 @@ pub(crate) const LOCKED_KEY: (i64, [i64; 2], &str) = (1000, [100, 2000], "locked
 
 /// Why keys are being arranged, which decides which keys are read and which messages are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ArrangeMode {
+pub enum ArrangeMode {
     /// The relay has idle capacity. All due messages without a slot are held, so that claims no
     /// longer scan them.
     Idle,
@@ -49,26 +49,26 @@ from_row! {
     #[derive(Clone)]
     pub(crate) struct KeyRow {
         /// The lane's index, or -1 if the topic has no per-key limits.
-        pub(crate) lane: i64,
+        pub lane: i64,
         /// Identifies the key's row, in a format that each database chooses. On PostgreSQL it is
         /// the `ctid`. It is empty if the statement that read the key has only just added it.
-        pub(crate) place: String,
+        pub place: String,
         /// Changes with each write of the key, for optimistic locking. Empty on SQLite and MySQL,
         /// which lock instead.
         pub(crate) version: String = String::new(),
-        pub(crate) head: Option<String>,
+        pub head: Option<String>,
         /// The IDs of the messages that have a slot, as a JSON array.
-        pub(crate) turns: String,
+        pub turns: String,
         /// When its slot became free or its pause ends, on the same clock as `now`.
-        pub(crate) free_at: i64,
-        pub(crate) now: i64,
-        pub(crate) failures: i64,
-        pub(crate) cause: Option<String> = None,
+        pub free_at: i64,
+        pub now: i64,
+        pub failures: i64,
+        pub cause: Option<String> = None,
         /// This and the following fields describe the joined message.
-        pub(crate) id: Option<String>,
-        pub(crate) seq: Option<i64>,
-        pub(crate) state: Option<String>,
-        pub(crate) is_due: Option<bool>,
+        pub id: Option<String>,
+        pub seq: Option<i64>,
+        pub state: Option<String>,
+        pub is_due: Option<bool>,
         /// Whether the message's current or next attempt is its first.
         pub(crate) is_first: Option<bool>,
     }
@@ -77,19 +77,19 @@ from_row! {
 /// A change of a key, as the statements write it.
 #[derive(Debug, Serialize)]
 pub(crate) struct KeyChange {
-    pub(crate) place: String,
+    pub place: String,
     pub(crate) version: String,
     #[serde(flatten)]
-    pub(crate) key: StoredKey<String>,
+    pub key: StoredKey<String>,
     /// The messages that get a slot.
-    pub(crate) given: Vec<String>,
+    pub given: Vec<String>,
     /// The messages that become `held`.
-    pub(crate) held: Vec<String>,
+    pub held: Vec<String>,
     /// A retry that has to give up its slot to a first attempt. The whole change is dropped if a
     /// relay has claimed that retry meanwhile.
     pub(crate) yielded: Option<String>,
     /// Whether the key has no unfinished message left, so that its row is deleted.
-    pub(crate) is_over: bool,
+    pub is_over: bool,
 }
 
 /// Applies `updates` to the keys in `rows`, arranges them, and returns those that changed.
@@ -196,7 +196,7 @@ fn yielding_retry(rows: &[KeyRow], had_slot: &[String], now_held: &[String]) -> 
 
 impl ArrangeMode {
     /// Arranges a key. Returns `None` if it does not change.
-    pub(crate) fn arrange<Id: Clone + PartialEq>(
+    pub fn arrange<Id: Clone + PartialEq>(
         self,
         key: &Key<Id>,
         retries: &[Id],
@@ -224,7 +224,7 @@ impl ArrangeMode {
 
 impl KeyRow {
     /// Whether the key was added by the statement that read it.
-    pub(crate) fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         self.place.is_empty()
     }
 
@@ -317,7 +317,7 @@ pub(crate) fn frees_slot(settlement: &Settlement) -> bool {
 
 /// Returns the ordered topics in which these settlements free a slot, as lanes. The settle passes
 /// those slots on itself, while the slots of limited keys wait for the next claim.
-pub(crate) fn lanes_with_freed_slots(settlements: &[Settlement]) -> Vec<Lane> {
+pub fn lanes_with_freed_slots(settlements: &[Settlement]) -> Vec<Lane> {
     let mut lanes: Vec<Lane> = Vec::new();
     let frees_ordered_slot = |settlement: &&Settlement| {
         matches!(settlement.order, Order::ByKey { .. }) && frees_slot(settlement)

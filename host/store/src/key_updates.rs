@@ -10,51 +10,51 @@ use crate::change::Change;
 
 /// A key's row.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct StoredKey<Id> {
+pub struct StoredKey<Id> {
     /// `None` means that the key has a free slot. Otherwise, for an ordered key, it is the message
     /// that has the slot. For a limited key, it is one of its messages, and marks the key as full.
-    pub(crate) head: Option<Id>,
+    pub head: Option<Id>,
     /// For a limited key, the messages that have a slot. It is named after its column.
-    pub(crate) turns: Vec<Id>,
+    pub turns: Vec<Id>,
     /// The time from which a free slot may be used. If it is in the future, the key is paused until
     /// then. Milliseconds since the epoch.
-    pub(crate) free_at: i64,
+    pub free_at: i64,
     /// The consecutive failures of its target.
-    pub(crate) failures: u32,
+    pub failures: u32,
     /// The cause of its current or last pause.
-    pub(crate) cause: Option<String>,
+    pub cause: Option<String>,
 }
 
 /// The effect of one message's result on its key.
 #[derive(Clone)]
-pub(crate) struct KeyUpdate<Id> {
-    pub(crate) id: Id,
+pub struct KeyUpdate<Id> {
+    pub id: Id,
     /// Next state of the message.
-    pub(crate) state: State,
+    pub state: State,
     /// Whether the message has no delay in that state, and so can be given a slot at once.
-    pub(crate) is_due: bool,
+    pub is_due: bool,
     /// Whether the message frees its slot.
     pub(crate) frees_slot: bool,
     /// How long to pause the key.
     pub(crate) pause_ms: i64,
     /// Why the key is paused.
-    pub(crate) cause: Option<&'static str>,
+    pub cause: Option<&'static str>,
     /// The new failure count, or `None` if the call did not reach the target.
-    pub(crate) failures: Option<u32>,
+    pub failures: Option<u32>,
 }
 
 impl<Id: PartialEq> StoredKey<Id> {
     /// Returns a key that has not assigned any slot yet.
-    pub(crate) fn new(now: i64) -> Self {
+    pub fn new(now: i64) -> Self {
         StoredKey { head: None, turns: Vec::new(), free_at: now, failures: 0, cause: None }
     }
 
-    pub(crate) fn has_slot(&self, id: &Id) -> bool {
+    pub fn has_slot(&self, id: &Id) -> bool {
         self.head.as_ref() == Some(id) || self.turns.contains(id)
     }
 
     /// Combines the row with its messages, as input for [`Key::arrange`].
-    pub(crate) fn to_key(&self, order: Order, now: i64, messages: Vec<KeyMessage<Id>>) -> Key<Id>
+    pub fn to_key(&self, order: Order, now: i64, messages: Vec<KeyMessage<Id>>) -> Key<Id>
     where
         Id: Clone,
     {
@@ -65,7 +65,7 @@ impl<Id: PartialEq> StoredKey<Id> {
     }
 
     /// Applies the updates together, since one statement can settle several messages of a key.
-    pub(crate) fn apply(&mut self, updates: &[&KeyUpdate<Id>], now: i64) {
+    pub fn apply(&mut self, updates: &[&KeyUpdate<Id>], now: i64) {
         let frees_slot = updates.iter().any(|update| update.frees_slot);
         if frees_slot {
             // The key is no longer full, whichever of its messages `head` has named.
@@ -103,7 +103,7 @@ impl<Id: PartialEq> StoredKey<Id> {
 impl<Id> KeyUpdate<Id> {
     /// Returns the update for a discarded message. It frees the slot and leaves the failure count
     /// unchanged.
-    pub(crate) fn discarded(id: Id) -> Self {
+    pub fn discarded(id: Id) -> Self {
         KeyUpdate {
             id,
             state: State::Dead,
@@ -115,7 +115,7 @@ impl<Id> KeyUpdate<Id> {
         }
     }
 
-    pub(crate) fn of(id: Id, change: &Change) -> Self {
+    pub fn of(id: Id, change: &Change) -> Self {
         KeyUpdate {
             id,
             // If delivered messages are deleted at once, the change says `deleted`, which is no

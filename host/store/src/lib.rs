@@ -1,4 +1,4 @@
-//! Storage for the outbox: PostgreSQL, MySQL, SQLite, and an in-memory reference for tests.
+//! Storage for the outbox: PostgreSQL, MySQL and SQLite.
 //!
 //! Relays use [`delivery::DeliveryStore`], and operators use [`OutboxAdmin`]. Each database has a
 //! folder with its own SQL. The tests in `tests/store` run the same scenarios on all of them.
@@ -7,10 +7,10 @@
 //! inserts are those that outboxd publishes itself, such as follow-ups. Producers publish with
 //! `outboxd-client`.
 
-mod admin;
-mod cancellations;
-mod change;
-mod claiming;
+pub mod admin;
+pub mod cancellations;
+pub mod change;
+pub mod claiming;
 mod connect;
 mod connection_health;
 mod connections;
@@ -21,16 +21,15 @@ mod deploys;
 mod discovery;
 mod doctor;
 mod due;
-mod effects;
-mod endpoints;
+pub mod effects;
+pub mod endpoints;
 mod error;
 mod from_row;
 mod invalid_topics;
 mod job;
-mod key_slots;
-mod key_updates;
-mod lookahead;
-mod memory;
+pub mod key_slots;
+pub mod key_updates;
+pub mod lookahead;
 mod migrate;
 mod mysql;
 mod objects;
@@ -40,8 +39,8 @@ mod postgres;
 mod privileges;
 mod refusals;
 mod removal;
-mod retries;
-mod row;
+pub mod retries;
+pub mod row;
 mod schedules;
 mod schema;
 mod servers;
@@ -51,11 +50,11 @@ mod stable_ids;
 mod statement;
 mod successors;
 mod table;
-mod text;
+pub mod text;
 mod tls;
-mod wake;
+pub mod wake;
 
-pub use admin::contents::{EntryDetails, FinishedMessage, OutboxContents, Remnant};
+pub use admin::contents::{FinishedMessage, OutboxContents, Remnant};
 pub use admin::delivered_summary::Kept;
 pub use admin::recipient_search::{Copies, RecipientSearch};
 pub use admin::records::{
@@ -81,7 +80,6 @@ pub use endpoints::{
     NewEndpoint, OutboxEndpoints, new_endpoint_secret,
 };
 pub use error::{ErrorCause, ErrorClass, OutboxError};
-pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore, Shortcuts};
 pub use migrate::{
     PendingProcedures, Printed, Procedures, check_version, index_keys, migrate, migrate_explicitly,
     print_migrations, repair,

@@ -34,7 +34,7 @@ const CURSOR_TIME_MAX: Duration = Duration::from_millis(20);
 
 /// Where a window starts, counted in due messages from a given position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Edge {
+pub enum Edge {
     /// After this many messages.
     After(i64),
     /// This many messages before the end.
@@ -43,7 +43,7 @@ pub(crate) enum Edge {
 
 impl Edge {
     /// Returns the statement's sort direction and offset.
-    pub(crate) fn order(self) -> (&'static str, i64) {
+    pub fn order(self) -> (&'static str, i64) {
         match self {
             Edge::After(rows) => ("asc", rows),
             Edge::Last(rows) => ("desc", rows - 1),

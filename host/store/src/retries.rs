@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use outboxd_core::failure::{
-    Carryover, DelayedMessage, HELD_BACK, LastAttempt, Past, Pick, Position, Previous, Wait,
+    Carryover, DelayedMessage, HELD_BACK, LastAttempt, Pick, Position, Previous, Wait,
 };
 use outboxd_core::{Attempt, CopyTopic, MessageId, Reason};
 use serde::Deserialize;
@@ -18,23 +18,19 @@ use crate::row::RowId;
 use crate::text::Text;
 
 /// If the relay released a message for one of these reasons, no plugin was called with it.
-pub(crate) const NOT_CALLED_REASONS: [Reason; 3] =
+pub const NOT_CALLED_REASONS: [Reason; 3] =
     [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
 
 /// Returns whether an unfinished message only has a reason because it has waited inside a relay,
 /// which is no failure. The SQL slot `{has_only_waited}` is the same.
-pub(crate) fn has_only_waited(
-    finished_attempts: u32,
-    reason: Option<&str>,
-    error: Option<&str>,
-) -> bool {
+pub fn has_only_waited(finished_attempts: u32, reason: Option<&str>, error: Option<&str>) -> bool {
     finished_attempts == 0
         && (reason == Some(Reason::Interrupted.as_str()) || error == Some(HELD_BACK))
 }
 
 /// Returns whether the age of a topic's held-back messages is part of its lag. That of a customer's
 /// endpoint counts as a wait for its key instead, because one slow customer must not page anyone.
-pub(crate) fn counts_held_back_as_due(topic: &str) -> bool {
+pub fn counts_held_back_as_due(topic: &str) -> bool {
     !CopyTopic::is_for_endpoints(topic)
 }
 
@@ -60,13 +56,13 @@ pub struct SleeperPage<'a> {
 
 impl ClaimTerms {
     /// Whether the claim takes only first attempts, and no retries.
-    pub(crate) fn only_first(self) -> bool {
+    pub fn only_first(self) -> bool {
         self.pick == Pick::FirstAttempts
     }
 }
 
 impl SleeperPage<'_> {
-    pub(crate) fn start(&self) -> Position {
+    pub fn start(&self) -> Position {
         self.after.unwrap_or(Position { due_us: 0, id: MessageId(uuid::Uuid::nil()) })
     }
 }
@@ -133,15 +129,15 @@ fn duration_between(earlier_ms: i64, later_ms: i64) -> Duration {
 }
 
 /// The times of a claimed message, on the database's clock.
-pub(crate) struct MessageTimes {
-    pub(crate) created_at_ms: i64,
-    pub(crate) expires_at_ms: Option<i64>,
-    pub(crate) now_ms: i64,
+pub struct MessageTimes {
+    pub created_at_ms: i64,
+    pub expires_at_ms: Option<i64>,
+    pub now_ms: i64,
 }
 
 /// Decodes what a claimed row says about the message's earlier attempts. `is_first` says whether
 /// no plugin has been called with it yet, and `last_entry` is JSON.
-pub(crate) fn decode_previous(
+pub fn decode_previous(
     attempt: Attempt,
     is_first: bool,
     last_entry: Option<&str>,
@@ -157,14 +153,12 @@ pub(crate) fn decode_previous(
         Some(entry) => (entry.carryover.clone(), Some(Box::new(entry.into_last_attempt(now_ms)))),
         None => Default::default(),
     };
-    let past = Past {
+    Previous {
         // A throttled call uses no attempt, but repeating it is still a retry.
         is_retry: !is_first || carryover.throttled > 0,
         last,
         expires_in: expires_at_ms.map(|at_ms| duration_between(now_ms, at_ms)),
-    };
-    Previous {
-        past,
+
         carryover,
         age: duration_between(created_at_ms, now_ms),
         ..Previous::default()
@@ -173,27 +167,27 @@ pub(crate) fn decode_previous(
 
 from_row! {
     /// A row of `delayed_messages.sql`.
-    pub(crate) struct DelayedMessageRow {
-        pub(crate) id: Text,
-        pub(crate) due_us: i64,
-        pub(crate) last_entry: Option<Text>,
-        pub(crate) now_ms: i64,
+    pub struct DelayedMessageRow {
+        pub id: Text,
+        pub due_us: i64,
+        pub last_entry: Option<Text>,
+        pub now_ms: i64,
         /// Whether the message is pending, with the requested reason.
-        pub(crate) is_wanted: bool,
+        pub is_wanted: bool,
         /// Whether the statement stopped at this row, because it reads only a bounded number.
-        pub(crate) is_at_bound: bool,
+        pub is_at_bound: bool,
     }
 }
 
 impl Waiting {
     /// Returns the SQL `like` pattern that matches the `reason` of these messages.
-    pub(crate) fn reason(self) -> &'static str {
+    pub fn reason(self) -> &'static str {
         if self == Waiting::HeldBack { Reason::Overload.as_str() } else { "%" }
     }
 
     /// Converts the rows of `delayed_messages.sql` to a page of the messages of this kind: all that
     /// wait after a retry or a release (`Failed`), or only those that are held back.
-    pub(crate) fn page(
+    pub fn page(
         self,
         rows: Vec<DelayedMessageRow>,
         limit: u32,

@@ -2,16 +2,15 @@
 //!
 //! `from_row!` reads each field from the column with its name. `= value` is the default for a
 //! column that some statements don't return, and `..field` embeds another row type.
-//!
-//! The type [`Held`] identifies a lease. It is unrelated to the state `held`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::HistoryEntry;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
+    Attempt, Claim, Lane, Held, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
     Settlement,
 };
 use serde_json::Value;
@@ -30,7 +29,7 @@ use crate::{KeySummary, MessageDetail, MessageSummary, OutboxError, SpacedTopic,
 const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
 
 /// Converts a duration to the milliseconds that statements take.
-pub(crate) fn milliseconds(duration: Duration) -> i64 {
+pub fn milliseconds(duration: Duration) -> i64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).min(WAIT_MS_MAX) as i64
 }
 
@@ -105,12 +104,12 @@ from_row! {
 
 impl ClaimRow {
     /// An attempt after a lease expiry counts as a retry, since a plugin may have been called.
-    pub(crate) fn is_first_attempt(&self) -> bool {
+    pub fn is_first_attempt(&self) -> bool {
         self.is_first && !self.lapsed
     }
 
     /// Returns the claim, and what is known about the earlier attempts.
-    pub(crate) fn read(self) -> Result<ClaimedMessage, OutboxError> {
+    pub fn read(self) -> Result<ClaimedMessage, OutboxError> {
         let times = MessageTimes {
             created_at_ms: self.created_at_ms,
             expires_at_ms: self.expires_at_ms,
@@ -171,7 +170,7 @@ pub(crate) fn finish_claims(
 
 /// Corrects `blocks_key` for limited keys. A statement sees the other messages that it claims as
 /// still waiting. If nothing waits behind one message of a key, the others block nothing either.
-pub(crate) fn ignore_waiting_in_same_claim(claims: &mut [ClaimedMessage]) {
+pub fn ignore_waiting_in_same_claim(claims: &mut [ClaimedMessage]) {
     let limited_key = |claim: &Claim| {
         let is_limited = matches!(claim.order, Order::Limited { .. });
         is_limited.then(|| (claim.message.topic.clone(), claim.message.key.clone()))
@@ -197,7 +196,7 @@ from_row! {
 }
 
 impl<Id> LeaseRow<Id> {
-    pub(crate) fn new(id: Id, lease_id: Id) -> Self {
+    pub fn new(id: Id, lease_id: Id) -> Self {
         LeaseRow { id, lease_id, keyed: false }
     }
 }
@@ -295,7 +294,7 @@ from_row! {
 
 impl DetailRow {
     /// `payload_bytes_max` is the limit that the statement was given.
-    pub(crate) fn detail(self, payload_bytes_max: u64) -> MessageDetail {
+    pub fn detail(self, payload_bytes_max: u64) -> MessageDetail {
         let detail = MessageDetail {
             summary: self.summary.into(),
             dedup_key: optional_string(self.dedup_key),
@@ -304,12 +303,7 @@ impl DetailRow {
             payload_base64: None,
             content_type: None,
             payload_bytes: self.payload_bytes.max(0) as u64,
-            // The history may have been edited by hand, so invalid entries are skipped.
-            history: serde_json::from_str::<Vec<Value>>(&self.history.0)
-                .unwrap_or_default()
-                .into_iter()
-                .filter_map(|entry| serde_json::from_value(entry).ok())
-                .collect(),
+            history: HistoryEntry::parse_all(&self.history.0),
         };
         detail.with_payload(self.payload, payload_bytes_max)
     }
@@ -317,15 +311,15 @@ impl DetailRow {
 
 from_row! {
     pub(crate) struct StatsRow {
-        pub(crate) topic: Text,
-        pub(crate) pending: i64,
+        pub topic: Text,
+        pub pending: i64,
         scheduled: i64,
         processing: i64,
-        pub(crate) held: i64,
+        pub held: i64,
         delivered: i64,
         delivered_is_estimate: bool,
-        pub(crate) dead: i64,
-        pub(crate) discarded: i64,
+        pub dead: i64,
+        pub discarded: i64,
         oldest_due_ms: Option<i64>,
         held_back_ms: Option<i64>,
         blocked_keys: i64,
@@ -361,15 +355,15 @@ impl From<StatsRow> for TopicStats {
 from_row! {
     /// A row of `list_keys.sql`.
     pub(crate) struct KeySummaryRow {
-        pub(crate) topic: Text,
-        pub(crate) key: Text,
+        pub topic: Text,
+        pub key: Text,
         state: String,
-        pub(crate) head: Option<String>,
+        pub head: Option<String>,
         since_ms: i64,
         reason: Option<Text>,
         error: Option<Text>,
         due_in_ms: Option<i64>,
-        pub(crate) depth: i64,
+        pub depth: i64,
     }
 }
 
@@ -399,7 +393,7 @@ from_row! {
 }
 
 /// Clamps a counter column to `u32`.
-pub(crate) fn count(number: i64) -> u32 {
+pub fn count(number: i64) -> u32 {
     u32::try_from(number.max(0)).unwrap_or(u32::MAX)
 }
 

@@ -63,7 +63,7 @@ impl StoredSchedules {
         self.schedules.get(index)
     }
 
-    pub(crate) fn from_rows(rows: Vec<ScheduleRow>) -> Self {
+    pub fn from_rows(rows: Vec<ScheduleRow>) -> Self {
         let now_ms = rows.first().map_or(0, |row| row.0);
         let schedule = |(_, name, timetable, since_ms, last_tick_ms): ScheduleRow| {
             Some(StoredSchedule {

@@ -64,11 +64,11 @@ impl Successors {
         lanes
     }
 
-    pub(crate) fn topics(&self) -> Vec<String> {
+    pub fn topics(&self) -> Vec<String> {
         self.lanes.iter().map(|lane| lane.topic.to_string()).collect()
     }
 
-    pub(crate) fn lane(&self, topic: &str) -> Option<&Lane> {
+    pub fn lane(&self, topic: &str) -> Option<&Lane> {
         self.lanes.iter().find(|lane| *lane.topic == *topic)
     }
 }
@@ -76,7 +76,7 @@ impl Successors {
 impl Settled {
     /// Returns whether a key's slot was freed that no successor has taken, so that a claim may find
     /// something.
-    pub(crate) fn leaves_free_slots(&self, settlements: &[Settlement]) -> bool {
+    pub fn leaves_free_slots(&self, settlements: &[Settlement]) -> bool {
         settlements.iter().filter(|settlement| frees_slot(settlement)).count()
             > self.successors.len()
     }
@@ -90,7 +90,7 @@ impl From<Vec<LeaseStatus>> for Settled {
 
 /// Releases the successors of a settle whose response was lost. It implements
 /// [`crate::delivery::DeliveryStore::release_successors`].
-pub(crate) async fn release(
+pub async fn release(
     database: &impl Database,
     successors: &Successors,
 ) -> Result<u64, OutboxError> {

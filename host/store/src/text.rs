@@ -9,7 +9,7 @@ use sqlx::{Decode, MySql, Postgres, Sqlite, Type};
 /// Text of a database column, with invalid UTF-8 replaced. SQLite stores any bytes that a
 /// producer's driver calls text, and so does a PostgreSQL whose encoding is SQL_ASCII; one such row
 /// must not keep others from being read.
-pub(crate) struct Text(pub(crate) String);
+pub struct Text(pub String);
 
 impl From<Text> for String {
     fn from(text: Text) -> Self {

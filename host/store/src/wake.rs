@@ -20,7 +20,7 @@ pub enum WakeCause {
 
 /// Signals that a message may be due. If nobody is waiting, the signal is kept for the next wait.
 #[derive(Default)]
-pub(crate) struct Signal {
+pub struct Signal {
     raised: Notify,
     cause: Mutex<WakeCause>,
     /// The times of the coming *rechecks*, soonest first. A recheck is an extra poll for a commit
@@ -30,12 +30,12 @@ pub(crate) struct Signal {
 
 impl Signal {
     /// Wakes the relay because a producer has published a message.
-    pub(crate) fn announce_publish(&self) {
+    pub fn announce_publish(&self) {
         self.wake(WakeCause::Publish);
     }
 
     /// Wakes the relay because a write may have made a message due.
-    pub(crate) fn raise(&self) {
+    pub fn raise(&self) {
         self.wake(WakeCause::Write);
     }
 
@@ -58,7 +58,7 @@ impl Signal {
         *self.rechecks.lock() = times.collect();
     }
 
-    pub(crate) async fn wait(&self, at_most: Duration) -> WakeCause {
+    pub async fn wait(&self, at_most: Duration) -> WakeCause {
         let next_recheck = self.rechecks.lock().first().copied();
         let at_most = next_recheck.map_or(at_most, |at| at_most.min(at - Instant::now()));
         // `cause` says why the wait ended, so the timeout's result is not needed.

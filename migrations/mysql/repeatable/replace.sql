@@ -1,5 +1,5 @@
 -- Publishes a message that supersedes the earlier ones with its topic and replace key, and leaves its id in @outbox_id. All
--- arguments after the payload may be null, and the key defaults to the replace key. host/store/src/memory/cancel.rs explains
+-- arguments after the payload may be null, and the key defaults to the replace key. tests/fakes/src/memory/cancel.rs explains
 -- the rules.
 create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_topic longtext character set utf8mb4,

@@ -10,7 +10,7 @@ use std::fs;
 use std::ops::Range;
 use std::process::Command;
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::docs::{block, blocks};
 use outboxd_test_support::proxy::{Behavior, Proxy};

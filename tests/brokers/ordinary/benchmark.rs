@@ -4,8 +4,8 @@
 use std::time::Instant;
 
 use futures::future::try_join_all;
-use outboxd::brokers::Protocol::{self, Amqp, Kafka, Nats, Redis};
-use outboxd::brokers::{Outgoing, connect};
+use outboxd_brokers::Protocol::{self, Amqp, Kafka, Nats, Redis};
+use outboxd_brokers::{Outgoing, connect};
 use outboxd_test_support::postgres::block_on;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
@@ -89,7 +89,7 @@ fn client_alone(protocol: Protocol, target: &RunningTarget) -> f64 {
             let client = connect(&route(&target.broker_url().unwrap())).await.unwrap();
             for part in messages.chunks(SLOTS * BATCH) {
                 let mut batch = Vec::from_iter(
-                    part.iter().map(|message| outboxd::brokers::Pending { message, result: None }),
+                    part.iter().map(|message| outboxd_brokers::Pending { message, result: None }),
                 );
                 client.send_all(&mut batch).await;
                 assert!(batch.iter().all(|pending| pending.result == Some(Ok(()))));

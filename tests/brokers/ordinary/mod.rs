@@ -12,7 +12,7 @@ mod targets;
 use std::thread;
 use std::time::Duration;
 
-use outboxd::brokers::Protocol::{Amqp, Kafka, Nats, Redis};
+use outboxd_brokers::Protocol::{Amqp, Kafka, Nats, Redis};
 
 use self::day::Shape::{Batches, Endpoints, Ordered, Plain, SeveralServers};
 use self::day::{Database, Day, Settings, Shape};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::receiver::{Answer, Receiver};

@@ -1,6 +1,6 @@
 //! TLS and authentication. Each server also requires a client certificate.
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 
 use crate::broker_stage::BrokerStage as _;
 use crate::servers::TestBroker;

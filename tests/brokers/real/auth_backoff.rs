@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd::brokers::{Protocol, Route, SendError, TlsFiles};
+use outboxd_brokers::{BrokerError, Protocol, Route, TlsFiles};
 use outboxd_test_support::proxy::Proxy;
 
 use super::auth::secured;
@@ -47,7 +47,7 @@ async fn logins_back_off(route: Route, destination: &str, proxy: &Proxy) {
     if route.options.protocol == Protocol::Smtp {
         message.body = Some(r#"{"to": "ada@a.test", "text": ""}"#.into());
     }
-    let is_denied = async || matches!(broker.send(&message).await, Err(SendError::Denied(_)));
+    let is_denied = async || broker.send(&message).await.is_err_and(|error| error.is_denied());
     // librdkafka's threads stamp its errors with the real time, so they would look old after a jump
     // of the clock.
     let rejections = if route.options.protocol == Protocol::Kafka { 1 } else { 4 };

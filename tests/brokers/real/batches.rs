@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use outboxd::brokers::{Brokers, Outgoing, Protocol};
+use outboxd_brokers::{Brokers, Outgoing, Protocol};
 use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::wait_for;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 use outboxd_test_support::chaos_run::ChaosRun;
 use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::wait_for;

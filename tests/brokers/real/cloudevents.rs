@@ -1,6 +1,6 @@
 //! The plugin `broker` writes CloudEvents that each protocol's own client finds.
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 use serde_json::{Value, json};
 
 use crate::broker_stage::{BrokerStage as _, MANIFEST};

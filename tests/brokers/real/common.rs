@@ -1,6 +1,6 @@
 //! Tests of single messages that apply to every broker.
 
-use outboxd::brokers::Protocol;
+use outboxd_brokers::Protocol;
 use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::wait_for;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::brokers::{Brokers, Login, Protocol, Route};
+use outboxd_brokers::{Brokers, Login, Protocol, Route};
 use outboxd_core::connection::BROKER_AGE_MAX;
 
 use crate::servers::programs::redis_cli;

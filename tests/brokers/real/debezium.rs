@@ -5,7 +5,7 @@ mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outboxd::brokers::Protocol::Kafka;
+use outboxd_brokers::Protocol::Kafka;
 use outboxd_test_support::docs::{block, blocks};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::sql::{execute, number};

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use outboxd::brokers::Protocol::{Kafka, Redis};
+use outboxd_brokers::Protocol::{Kafka, Redis};
 use outboxd_test_support::tools::unshare;
 use outboxd_test_support::wait_for;
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::join_all;
-use outboxd::brokers::{Outgoing, Protocol, SendError, connect};
+use outboxd_brokers::{BrokerError, Outgoing, Protocol, connect};
 use outboxd_test_support::sql::number;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
@@ -200,7 +200,7 @@ async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
     let (probe, ()) = tokio::join!(biased; connection.send(&first), async {
         for n in &failing[1..] {
             let why = format!("topic {topic:?}: partition {} has no leader", partition_of(*n));
-            assert_eq!(connection.send(&keyed(*n)).await, Err(SendError::Unavailable(why)));
+            assert_eq!(connection.send(&keyed(*n)).await, Err(BrokerError::Unavailable(why)));
         }
         let others = healthy.iter().copied().map(keyed).chain((0..40).map(|n| message(&topic, n)));
         assert!(send_all(others.collect()).await.iter().all(Result::is_ok));

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use outboxd::brokers::Protocol::Kafka;
-use outboxd::brokers::connect;
+use outboxd_brokers::Protocol::Kafka;
+use outboxd_brokers::connect;
 use outboxd_test_support::stage::Stage;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;

@@ -5,8 +5,8 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::brokers::Protocol::Kafka;
-use outboxd::brokers::{Login, Route, connect};
+use outboxd_brokers::Protocol::Kafka;
+use outboxd_brokers::{Login, Route, connect};
 use outboxd_test_support::proxy::Behavior;
 
 use super::connections::{NOTICED_WITHIN, advance, brokers, deliver, deliver_until};

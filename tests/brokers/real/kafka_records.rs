@@ -1,6 +1,6 @@
 //! A record's options, and the warnings about its order.
 
-use outboxd::brokers::Protocol::Kafka;
+use outboxd_brokers::Protocol::Kafka;
 use outboxd_test_support::sql::number;
 use outboxd_test_support::stage::Stage;
 

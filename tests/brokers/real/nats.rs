@@ -1,7 +1,7 @@
 //! NATS JetStream.
 
-use outboxd::brokers::Protocol::Nats;
-use outboxd::brokers::{Outgoing, connect};
+use outboxd_brokers::Protocol::Nats;
+use outboxd_brokers::{Outgoing, connect};
 
 use super::{auth, common};
 use crate::broker_stage::BrokerStage as _;

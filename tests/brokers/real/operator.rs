@@ -1,7 +1,7 @@
 //! What an operator sees and configures: grants, commands, metrics and the admin UI. Redis stands
 //! in for all brokers, since it starts fastest.
 
-use outboxd::brokers::Protocol::Redis;
+use outboxd_brokers::Protocol::Redis;
 use serde_json::{Value, json};
 
 use crate::broker_stage::{BrokerStage as _, MANIFEST, get};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use outboxd::brokers::Protocol::Amqp;
-use outboxd::brokers::{Brokers, Outgoing, SendError, connect};
+use outboxd_brokers::Protocol::Amqp;
+use outboxd_brokers::{BrokerError, Brokers, Outgoing, connect};
 use serde_json::json;
 
 use super::{auth, common};
@@ -177,7 +177,7 @@ async fn a_missing_exchange_does_not_use_up_the_channels() {
     for _ in 0..14 {
         let results = join_all((0..50).map(|_| broker.send(&unroutable))).await;
         assert!(
-            results.iter().all(|result| matches!(result, Err(SendError::Denied(_)))),
+            results.iter().all(|result| matches!(result, Err(BrokerError::Denied(_)))),
             "{results:?}"
         );
     }

@@ -1,6 +1,6 @@
 //! Redis streams: a single server, replicas, Sentinel and clusters.
 
-use outboxd::brokers::Protocol::Redis;
+use outboxd_brokers::Protocol::Redis;
 use outboxd_test_support::wait_for;
 
 use super::{auth, common};

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use outboxd::brokers::Protocol::Kafka;
+use outboxd_brokers::Protocol::Kafka;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::tools::tool;

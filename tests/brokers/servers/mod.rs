@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::{Arc, Weak};
 
 use kafka::{Kafka, PARTITIONS};
-use outboxd::brokers::{BrokerOptions, Outgoing, Protocol, Route};
+use outboxd_brokers::{BrokerOptions, Outgoing, Protocol, Route};
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::repository;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use outboxd::plugin::egress::{AddressGuard, is_public};
+use outboxd_plugin::egress::{AddressGuard, is_public};
 
 /// Reads sixteen bytes as an IPv6 address, and the first four as an IPv4 address. Also tries the
 /// IPv6 addresses that embed the latter.

@@ -2,7 +2,7 @@
 
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use outboxd::plugin::fuzzing::{raw_status, retry_after};
+use outboxd_plugin::fuzzing::{raw_status, retry_after};
 
 use self::refusal::{Cause, Refusal};
 

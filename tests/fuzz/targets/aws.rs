@@ -1,7 +1,7 @@
 //! The signing of requests for AWS.
 
 use http::Request;
-use outboxd::plugin::fuzzing::aws_authorization;
+use outboxd_plugin::fuzzing::aws_authorization;
 
 /// The text has a service, a URL and a header's value, with `|` between them.
 pub fn try_one(text: &str) {

@@ -1,6 +1,6 @@
 //! The URLs of brokers, and the checks of messages to them.
 
-use outboxd::brokers::{BrokerOptions, Outgoing, Protocol};
+use outboxd_brokers::{BrokerOptions, Outgoing, Protocol};
 
 use crate::assert_readable;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use outboxd::config::{Environment, Overrides, Purpose, resolve};
+use outboxd_config::{Environment, Overrides, Purpose, resolve};
 use outboxd_core::{check_mysql_url, postgres_url};
 
 use crate::assert_readable;

@@ -1,9 +1,9 @@
 //! Token responses, key files, origins, and the signatures and uploads of AWS SDKs.
 
 use http::{HeaderMap, HeaderValue};
-use outboxd::plugin::egress::Origin;
-use outboxd::plugin::egress::credentials::Endpoint;
-use outboxd::plugin::fuzzing::{account_key, aws_scope, token_response, without_chunks};
+use outboxd_plugin::egress::Origin;
+use outboxd_plugin::egress::credentials::Endpoint;
+use outboxd_plugin::fuzzing::{account_key, aws_scope, token_response, without_chunks};
 
 use crate::assert_readable;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use outboxd::config::{Discovery, Environment, OutboxSource, Overrides, Purpose, resolve};
+use outboxd_config::{Discovery, Environment, OutboxSource, Overrides, Purpose, resolve};
 use outboxd_core::{DatabaseKind, TableName, mysql_url, postgres_url};
 
 use crate::assert_readable;

@@ -1,7 +1,7 @@
 //! Emails, and the replies of SMTP servers.
 
-use outboxd::brokers::fuzzing::{email, smtp_reply};
-use outboxd::brokers::{Outgoing, SendError};
+use outboxd_brokers::fuzzing::{email, smtp_reply};
+use outboxd_brokers::{BrokerError, Outgoing};
 
 use crate::{assert_readable, wait};
 
@@ -10,10 +10,11 @@ use crate::{assert_readable, wait};
 pub fn try_one(text: &str) {
     if let Some((code, [session, others @ ..])) = wait(smtp_reply(text.as_bytes())) {
         assert!((200..600).contains(&code));
-        assert!(!matches!(session, SendError::Refused(_)), "a failed login dead-letters an email");
         assert!(
-            code >= 500 || others.iter().all(|error| matches!(error, SendError::Unavailable(_)))
+            !matches!(session, BrokerError::Refused(_)),
+            "a failed login dead-letters an email"
         );
+        assert!(code >= 500 || others.iter().all(|error| error.is_unavailable()));
     }
 
     let mut parts = text.split('|').map(str::to_owned);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd::plugin::egress::{HostPattern, is_public};
-use outboxd::plugin::{Ceiling, Manifest};
 use outboxd_core::RetryPolicy;
+use outboxd_plugin::egress::{HostPattern, is_public};
+use outboxd_plugin::{Ceiling, Manifest};
 
 use crate::assert_readable;
 

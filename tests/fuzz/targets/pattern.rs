@@ -1,7 +1,7 @@
 //! Host patterns and topic patterns.
 
-use outboxd::plugin::egress::{Destination, HostPattern};
 use outboxd_core::TopicPattern;
+use outboxd_plugin::egress::{Destination, HostPattern};
 
 use crate::assert_readable;
 

@@ -1,6 +1,6 @@
 //! The checks of a `.wasm` file in the plugins folder.
 
-use outboxd::plugin::fuzzing::component_kind;
+use outboxd_plugin::fuzzing::component_kind;
 
 use crate::assert_readable;
 

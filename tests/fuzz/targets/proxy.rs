@@ -1,7 +1,7 @@
 //! An outbound proxy's URL, exceptions and responses.
 
-use outboxd::plugin::egress::{Proxy, ProxyException};
-use outboxd::plugin::fuzzing::tunnel_status;
+use outboxd_plugin::egress::{Proxy, ProxyException};
+use outboxd_plugin::fuzzing::tunnel_status;
 
 use crate::assert_readable;
 

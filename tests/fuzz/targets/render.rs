@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
-use outboxd::cli::{format_message, without_password};
+use outboxd::cli::format_message;
+use outboxd_config::database_name::without_password;
 use outboxd_core::{
     AttemptRecord, LeaseStatus, MessageId, Reason, Settlement, Transition, one_line, safe_text,
 };
 use outboxd_core::{Lane, OnDead, Order};
-use outboxd_store::Shortcuts as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _};
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::OutboxAdmin as _;
 use scraper::Html;
 use tower::ServiceExt as _;
 
@@ -71,7 +73,7 @@ async fn render(text: &str) -> Rendered {
             .body(Body::empty())
             .expect("a request");
         let response =
-            outboxd::admin::router(admin.clone()).oneshot(request).await.expect("infallible");
+            outboxd_admin::router(admin.clone()).oneshot(request).await.expect("infallible");
         assert_eq!(response.status(), 200, "{path}");
         let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
         shapes.push(shape(&String::from_utf8_lossy(&body)));

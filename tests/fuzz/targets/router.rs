@@ -7,10 +7,10 @@ use arc_swap::ArcSwap;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use outboxd::admin::{Admin, RelayInfo, router};
-use outboxd::handler::{Handlers, Route};
-use outboxd::metrics::{Recent, Snapshot};
-use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
+use outboxd_admin::{Admin, RelayInfo, router};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::metrics::{Recent, Snapshot};
+use outboxd_store::{MessageFilter, OutboxAdmin};
 use tower::ServiceExt as _;
 
 use crate::wait;
@@ -94,20 +94,8 @@ pub fn admin(store: Arc<dyn OutboxAdmin>) -> Admin {
         snapshot: Arc::new(ArcSwap::from_pointee(snapshot)),
         recent: Arc::new(Recent::default()),
         store,
-        handlers: Arc::new(NoHandlers),
+        handlers: outboxd_fakes::plugins(Arc::new(outboxd_fakes::NoPlugins)),
         plugins: Arc::new(Vec::new),
         brokers: Default::default(),
-    }
-}
-
-struct NoHandlers;
-
-impl Handlers for NoHandlers {
-    fn route(&self, _: &str) -> Option<Route> {
-        None
-    }
-
-    fn plugins(&self) -> usize {
-        0
     }
 }

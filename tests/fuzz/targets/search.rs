@@ -1,6 +1,6 @@
 //! Search terms, and the causes by which failures are grouped.
 
-use outboxd::operator::terms::Terms;
+use outboxd_admin::operations::filter::Terms;
 use outboxd_core::{Clues, cause, request_line};
 use outboxd_store::Search;
 
@@ -10,7 +10,7 @@ use crate::assert_readable;
 pub fn try_one(text: &str) {
     let terms: Terms = text.split('&').filter_map(|term| term.split_once('=')).collect();
     assert_readable(&terms.to_string());
-    match terms.query() {
+    match terms.filter(&[]) {
         Err(error) => assert_readable(&error),
         Ok(query) => {
             let time_ms = query.search.time_ms;

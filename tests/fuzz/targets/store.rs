@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use arbitrary::Unstructured;
 use outboxd_core::{
-    Attempt, AttemptRecord, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Reason, Settlement,
-    State, Transition,
+    Attempt, AttemptRecord, Lane, Held, LeaseId, LeaseStatus, MessageId, Order, Reason,
+    Settlement, State, Transition,
 };
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::delivery::DeliveryStore as _;
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
+use outboxd_store::{OutboxAdmin as _, Selection};
 
 use crate::wait;
 

@@ -1,7 +1,7 @@
 //! Settings that have placeholders for a message's values and for secrets.
 
-use outboxd::plugin::egress::{Destination, HostPattern};
-use outboxd::plugin::fuzzing::filled_url;
+use outboxd_plugin::egress::{Destination, HostPattern};
+use outboxd_plugin::fuzzing::filled_url;
 
 use self::placeholders::{Fields, Template};
 use crate::assert_readable;

@@ -1,8 +1,8 @@
 //! The URLs that plugins request.
 
 use http::{Method, Uri};
-use outboxd::plugin::egress::{Destination, Host, HostPattern};
-use outboxd::plugin::fuzzing::admitted;
+use outboxd_plugin::egress::{Destination, Host, HostPattern};
+use outboxd_plugin::fuzzing::admitted;
 
 use crate::assert_readable;
 

@@ -1,7 +1,7 @@
 //! Binary payloads, exact JSON, selections and the fields of endpoints.
 
-use outboxd::exact_json::ExactJson;
-use outboxd::operator::selected::Selected;
+use outboxd_admin::operations::selected::Selected;
+use outboxd_base::exact_json::ExactJson;
 use outboxd_core::{TenantSource, binary, endpoint_rules};
 
 use crate::assert_readable;

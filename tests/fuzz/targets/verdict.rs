@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use arbitrary::Unstructured;
-use outboxd::plugin::fuzzing::{GuestEnding, outcome_of};
 use outboxd_core::{
     Attempt, Backoff, Blame, ERROR_BYTES_MAX, Jitter, Outcome, Reason, RetryPolicy, Transition,
     decide,
 };
+use outboxd_plugin::fuzzing::{GuestEnding, outcome_of};
 
 /// The bytes choose how a call ended, what the host observed, and a retry policy.
 pub fn try_one(bytes: &[u8]) {

@@ -12,7 +12,7 @@ mod world;
 use std::time::Duration;
 
 use outboxd_core::{OnDead, Order};
-use outboxd_relay::delivery::RelayOptions;
+use outboxd_relay::delivery::Concurrency;
 
 use self::plan::{Incident, Kind, Plan, Restart};
 use self::rules::Totals;
@@ -69,7 +69,7 @@ fn a_burst_of_bad_payloads_delays_no_valid_message() {
 
 #[test]
 fn retries_that_hang_leave_slots_for_first_attempts() {
-    for concurrency in [Plan::default().concurrency, RelayOptions::AUTOMATIC] {
+    for concurrency in [Plan::default().concurrency, Concurrency::AUTOMATIC] {
         run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, concurrency, ..Plan::default() });
     }
     for (topics, order) in [(1, Order::None), (40, Order::None), (1, LIMITED), (40, LIMITED)] {
@@ -88,7 +88,7 @@ fn retries_that_hang_leave_slots_for_first_attempts() {
 
 #[test]
 fn retries_that_hang_leave_one_of_two_or_three_slots() {
-    for concurrency in [2, 3] {
+    for concurrency in [2, 3].map(Concurrency::Fixed) {
         run(Plan {
             incident: Incident::Burst(Kind::HangsWhenRetried),
             concurrency,
@@ -131,7 +131,7 @@ fn a_restart_does_not_retry_all_bad_messages_at_once() {
     };
     for plan in [
         plain,
-        Plan { concurrency: 1, ..plain },
+        Plan { concurrency: Concurrency::Fixed(1), ..plain },
         Plan { order: Order::ByKey { on_dead: OnDead::Skip }, ..plain },
         Plan { relays: 3, order: LIMITED, ..plain },
         Plan { bad: Some(Kind::ThrowsLate), has_batches: true, ..plain },
@@ -154,7 +154,7 @@ fn every_ordered_key_resumes_right_after_a_long_outage_despite_bad_messages() {
         relays: 2,
         restart: Restart::Rolling,
         order: Order::ByKey { on_dead: OnDead::Skip },
-        concurrency: RelayOptions::AUTOMATIC,
+        concurrency: Concurrency::AUTOMATIC,
         every: traffic / 264,
         traffic,
         bad: Some(Kind::ThrowsLate),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use outboxd_core::{OnDead, Order, RetryPolicy};
-use outboxd_relay::delivery::RelayOptions;
+use outboxd_relay::delivery::Concurrency;
 
 use super::{HOUR, LIMITED, MINUTE};
 
@@ -70,7 +70,7 @@ pub struct Plan {
     pub order: Order,
     pub has_batches: bool,
     /// `relay.concurrency`.
-    pub concurrency: usize,
+    pub concurrency: Concurrency,
     pub max_attempts: u32,
     /// A fixed jitter for every backoff delay, which makes the retry schedule predictable. With
     /// `None`, it is random.
@@ -95,7 +95,7 @@ impl Default for Plan {
             topics: 1,
             order: Order::None,
             has_batches: false,
-            concurrency: RelayOptions::default().concurrency,
+            concurrency: Concurrency::Fixed(64),
             max_attempts: RetryPolicy::default().max_attempts,
             jitter: None,
             every: Duration::from_secs(1),
@@ -140,7 +140,7 @@ impl Plan {
             incident,
             quiet: 20 * MINUTE,
             concurrency: if rng.bool() {
-                RelayOptions::AUTOMATIC
+                Concurrency::AUTOMATIC
             } else {
                 Plan::default().concurrency
             },

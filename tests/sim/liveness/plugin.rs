@@ -6,17 +6,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::pacing::Paced;
-use outboxd_base::plugins::{
-    CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling,
-};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, PluginLimits, Route, Scaling};
 use outboxd_core::failure::{Contacts, Dependency, Fault, Previous};
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
+use outboxd_fakes::Routes;
 use tokio::time::{Instant, sleep};
 
 use super::plan::{INCIDENT_START, Incident, Kind};
 use super::rules::{Call, Journal};
-use crate::assembly::Routes;
 
 pub const RETRY_AFTER: Duration = Duration::from_secs(20);
 const CALL: Duration = Duration::from_millis(20);
@@ -71,8 +69,7 @@ impl Routes for VersionedPlugin {
             policy: Arc::new(plan.policy()),
             limits: PluginLimits {
                 concurrency: CONCURRENCY,
-                scaling: (!plan.has_batches)
-                    .then_some(Scaling { deadline: DEADLINE, instance_bytes: 1 }),
+                scaling: (!plan.has_batches).then_some(Scaling { deadline: DEADLINE }),
                 // Each message of such a batch makes a request of its own.
                 pacing: plan.has_batches.then_some(false),
                 batch: plan.has_batches.then_some(BatchLimits {
@@ -106,7 +103,7 @@ impl Handler for Version {
     async fn attempt(
         &self,
         claim: &Arc<Claim>,
-        Previous { past, .. }: &Previous,
+        past: &Previous,
         control: CallControl,
     ) -> CallResult {
         let at = self.journal.now();
@@ -127,7 +124,7 @@ impl Handler for Version {
             tokio::select! {
                 biased;
                 request = pacing.begin(to, true, DEADLINE / 2) => paced_request = Some((pacing, request)),
-                () = pacing.held_back() => return CallResult { paced: pacing.finish(false), ..Handled::new(Outcome::Success).into() },
+                () = pacing.held_back() => return CallResult { paced: pacing.finish(false), ..CallResult::new(Outcome::Success) },
             }
         }
         let mut contacts = Contacts::default();
@@ -153,12 +150,7 @@ impl Handler for Version {
             retry_after,
         };
         self.journal.called(claim.message.id, call);
-        CallResult {
-            contacts,
-            had_effects,
-            paced,
-            ..Handled { digest: Some(self.digest.clone()), ..handled }.into()
-        }
+        CallResult { contacts, had_effects, paced, digest: Some(self.digest.clone()), ..handled }
     }
 }
 
@@ -171,7 +163,7 @@ impl Version {
         incident: Incident,
         thrown: Fault,
         contacts: &mut Contacts,
-    ) -> (Handled, bool) {
+    ) -> (CallResult, bool) {
         let fault = |reason, blame| Outcome::Fault { reason, error: "failed".into(), blame };
         let throw = |had_effects, target_failed| {
             let thrown = Fault { had_effects, target_failed, ..thrown };
@@ -182,11 +174,11 @@ impl Version {
         };
         if kind == Kind::ThrowsEarly || &*self.digest == "broken" {
             sleep(CALL / 20).await;
-            return (Handled::new(throw(false, false)), false);
+            return (CallResult::new(throw(false, false)), false);
         }
         contacts.add(Dependency::credential(&partner.to_string()));
         if let Incident::NoToken(_) = incident {
-            return (Handled::new(fault(Reason::Denied, Blame::Host)), false);
+            return (CallResult::new(fault(Reason::Denied, Blame::Host)), false);
         }
         contacts.add(Dependency::origin(&partner));
         sleep(if kind == Kind::Hangs { DEADLINE } else { CALL }).await;
@@ -203,7 +195,7 @@ impl Version {
         };
         let retry_after = matches!(target, Target::AsksForRest(_)).then_some(RETRY_AFTER);
         (
-            Handled { http_status, target, retry_after, ..Handled::new(outcome) },
+            CallResult { http_status, target, retry_after, ..CallResult::new(outcome) },
             !matches!(incident, Incident::Unreachable(_)),
         )
     }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::assembly;
 use outboxd_core::{Jitter, Order, PAYLOAD_BYTES_MAX_DEFAULT};
-use outboxd_relay::delivery::{Dispatcher, RelayOptions};
-use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered, OutboxAdmin};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_relay::delivery::Dispatcher;
+use outboxd_store::{OnDelivered, OutboxAdmin};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -13,7 +15,7 @@ use super::HOUR;
 use super::plan::{INCIDENT_START, Incident, Kind, Plan, Restart};
 use super::plugin::VersionedPlugin;
 use super::rules::{Journal, Totals};
-use crate::assembly::{Routed, settings, simulate};
+use crate::assembly::simulate;
 use crate::faults::Random;
 
 const BURST: usize = 200;
@@ -64,11 +66,9 @@ impl World {
         let jitter = self.journal.plan.jitter;
         let jitter =
             Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| random.draw(|rng| rng.f64()))));
-        let options =
-            RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
-        let plugins = Arc::new(Routed(VersionedPlugin::new(self.journal.clone())));
-        let relay =
-            Dispatcher::new(plugins, settings(&options), jitter).relay(self.store.clone(), None);
+        let options = assembly::options(self.journal.plan.concurrency);
+        let plugins = outboxd_fakes::plugins(Arc::new(VersionedPlugin::new(self.journal.clone())));
+        let relay = Dispatcher::new(plugins, options, jitter).relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });

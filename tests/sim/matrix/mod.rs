@@ -19,13 +19,15 @@ use std::sync::Arc;
 
 use outboxd_base::plugins::Route;
 use outboxd_core::PAYLOAD_BYTES_MAX_DEFAULT;
+use outboxd_fakes::MemoryStore;
 use outboxd_relay::delivery::Dispatcher;
-use outboxd_store::{MemoryStore, OnDelivered};
+use outboxd_relay::delivery::RelayOptions;
+use outboxd_store::OnDelivered;
 use tokio_util::sync::CancellationToken;
 
 use self::cell::Cell;
 use self::target::{Figures, Target};
-use crate::assembly::{Routed, dispatcher, new_project};
+use crate::assembly::dispatcher;
 use crate::faults::Random;
 
 fn store() -> Arc<MemoryStore> {
@@ -33,7 +35,7 @@ fn store() -> Arc<MemoryStore> {
 }
 
 fn dispatcher_for(routes: Vec<Route>, random: &Random) -> Arc<Dispatcher> {
-    dispatcher(Arc::new(Routed(routes)), &new_project(), random)
+    dispatcher(outboxd_fakes::plugins(Arc::new(routes)), &RelayOptions::default(), random)
 }
 
 /// Starts a relay, which runs until the token is cancelled.

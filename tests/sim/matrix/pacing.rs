@@ -7,8 +7,9 @@ use std::time::Duration;
 use outboxd_base::plugins::Route;
 use outboxd_core::RetryPolicy;
 use outboxd_core::failure::HOLD_MAX;
+use outboxd_fakes::MemoryStore;
 use outboxd_store::delivery::{DeliveryStore as _, Waiting};
-use outboxd_store::{MemoryStore, OutboxAdmin, SleeperPage, TopicStats};
+use outboxd_store::{OutboxAdmin, SleeperPage, TopicStats};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

@@ -6,14 +6,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::plugins::{
-    CallControl, CallResult, Handled, Handler, OpenBatch, PluginLimits, Route, Scaling,
+    CallControl, CallResult, Handler, OpenBatch, PluginLimits, Route, Scaling,
 };
 use outboxd_core::failure::{Dependency, Previous, SlotUse};
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{
     Admission, BatchLimits, Blame, Claim, Outcome, Reason, RetryPolicy, Target as Health,
 };
-use outboxd_store::{MemoryMessage, MemoryStore};
+use outboxd_fakes::{MemoryMessage, MemoryStore};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, sleep_until};
 
@@ -43,8 +43,7 @@ pub fn route(name: &str, target: &Arc<Target>) -> Route {
         bytes: 1 << 20,
         wait: BATCH_WAIT,
     });
-    let scaling =
-        Scaling { deadline: cell.timeout() + Duration::from_secs(2), instance_bytes: 1 << 20 };
+    let scaling = Scaling { deadline: cell.timeout() + Duration::from_secs(2) };
     let scaling = cell.is_automatic().then_some(scaling);
     let batch_calls = Semaphore::new(cell.first_slots());
     Route {
@@ -123,14 +122,13 @@ impl Handler for Plugin {
             return self.call(&[number], claim.message.key.as_deref(), pacing).await;
         }
         let collected =
-            || self.collected[usize::from(previous.past.is_retry)].lock().expect("not poisoned");
+            || self.collected[usize::from(previous.is_retry)].lock().expect("not poisoned");
         let (respond, mut response) = oneshot::channel();
         collected().push((number, respond));
         sleep(BATCH_WAIT).await;
         loop {
             let slot = async {
-                let retry_permit =
-                    self.retry_calls.acquire_many(previous.past.is_retry.into()).await;
+                let retry_permit = self.retry_calls.acquire_many(previous.is_retry.into()).await;
                 (retry_permit, self.batch_calls.acquire().await)
             };
             let _slot = tokio::select! {
@@ -141,11 +139,8 @@ impl Handler for Plugin {
             let gate = call.batch_gate.as_ref().expect("the plugin takes batches");
             if collected().iter().any(|(own, _)| *own == number) {
                 let is_full = collected().len() >= BATCH;
-                gate.wait_for_paced_requests(OpenBatch {
-                    is_retry: previous.past.is_retry,
-                    is_full,
-                })
-                .await;
+                gate.wait_for_paced_requests(OpenBatch { is_retry: previous.is_retry, is_full })
+                    .await;
             }
             if !collected().iter().any(|(own, _)| *own == number) {
                 continue;
@@ -153,14 +148,14 @@ impl Handler for Plugin {
             let count = collected().len().min(BATCH);
             let (numbers, senders): (Vec<_>, Vec<_>) = collected().drain(..count).unzip();
             let mut result: CallResult = match gate.enter(count).await {
-                Err(outcome) => Handled::new(outcome).into(),
+                Err(outcome) => CallResult::new(outcome),
                 _permit => self.call(&numbers, None, &pacing.for_batch()).await,
             };
             result.batch_backoff = Some(Arc::default());
             for (number, respond) in numbers.into_iter().zip(senders) {
                 let mut result = result.clone();
-                if self.target.is_bad(number) && result.handled.outcome == Outcome::Success {
-                    result.handled.outcome = retry();
+                if self.target.is_bad(number) && result.outcome == Outcome::Success {
+                    result.outcome = retry();
                 }
                 respond.send(result).ok();
             }
@@ -231,8 +226,9 @@ impl Plugin {
             Health::AsksForRest,
         );
         let outcome = if status == Some(200) { Outcome::Success } else { retry() };
-        let handled = Handled { http_status: status, target, retry_after, ..Handled::new(outcome) };
-        let mut result = CallResult { paced: pacing.finish(false), ..handled.into() };
+        let handled =
+            CallResult { http_status: status, target, retry_after, ..CallResult::new(outcome) };
+        let mut result = CallResult { paced: pacing.finish(false), ..handled };
         result.doubt = is_in_doubt.then(|| "the target may have acted".into());
         result.contacts.add(server);
         result
@@ -243,7 +239,7 @@ impl Plugin {
 pub fn interrupted() -> CallResult {
     let error = "stopped".into();
     let outcome = Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host };
-    Handled::new(outcome).into()
+    CallResult::new(outcome)
 }
 
 fn retry() -> Outcome {

@@ -10,8 +10,11 @@ use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
 use outboxd_core::failure::Previous;
 use outboxd_core::{Claim, PAYLOAD_BYTES_MAX_DEFAULT};
+use outboxd_fakes::MemoryStore;
+use outboxd_fakes::Routes;
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::delivery::{DeliveryStore as _, Scan};
-use outboxd_store::{Member, MemoryStore, OnDelivered, OutboxAdmin, OutboxError, Poller, Probe};
+use outboxd_store::{Member, OnDelivered, OutboxAdmin, OutboxError, Poller, Probe};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -20,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use super::cell::{Cell, Load, Shape};
 use super::plugin;
 use super::target::Target;
-use crate::assembly::{Routed, Routes, dispatcher, new_project};
+use crate::assembly::dispatcher;
 use crate::database::{Database, Polling};
 use crate::faults::Random;
 
@@ -172,7 +175,7 @@ impl Interruption {
                 if relays.len() == 1 {
                     relays.push(start());
                 }
-                sleep(new_project().lease).await;
+                sleep(RelayOptions::default().lease).await;
             }
             Interruption::DatabaseOutage => {
                 relays.iter().for_each(|relay| relay.set_database_down(true));
@@ -203,8 +206,8 @@ impl Process {
             death: death.clone(),
         });
         let folder = Arc::new(Folder { route, is_loaded: true.into(), version: 0.into() });
-        let options = new_project();
-        let dispatcher = dispatcher(Arc::new(Routed(folder.clone())), &options, random);
+        let options = RelayOptions::default();
+        let dispatcher = dispatcher(outboxd_fakes::plugins(folder.clone()), &options, random);
         let poller = Arc::new(Poller::start(DueWithin, options.poll_interval));
         let mut process = Process {
             databases: Vec::new(),
@@ -252,7 +255,7 @@ struct Folder {
     version: AtomicU64,
 }
 
-impl Routes for Arc<Folder> {
+impl Routes for Folder {
     fn route(&self, _: &str) -> Option<Route> {
         self.is_loaded.load(Relaxed).then(|| self.route.clone())
     }

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{Notify, Store, StoreOptions, Verdict, examine, migrate, primary_url};
 use outboxd_test_support::mysql::TestMySql;

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointFilter, EndpointState, MessageFilter, NewEndpoint,
     new_endpoint_secret,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use outboxd_core::{AttemptRecord, MessageId, Settlement, Transition};
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::EndpointDelivery;
-use outboxd_store::Shortcuts as _;
 
 use super::{block_after, is_memory, lines};
 use crate::backend::{

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Store, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Reason, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Selection, Store, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::proxy::{Behavior, Proxy};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Lane, Order, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Finished, MessageFilter};
 use outboxd_test_support::mysql::TestMySql;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{run, texts};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane};
 use crate::keys::BLOCK;
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outboxd_client::{NewMessage, standalone};
 use outboxd_core::{LeaseStatus, State, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{
     Finished, OutboxError, Store, StoreOptions, TableName, migrate, migrate_explicitly,
 };

@@ -9,7 +9,7 @@ mod poll;
 use std::time::Duration;
 
 use outboxd_core::{Claim, LeaseStatus, Transition};
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Prepare, ServerOptions, Servers, Store, StoreOptions, TableName};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use outboxd_core::Transition;
-use outboxd_store::Shortcuts as _;
+use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
 use outboxd_store::{Listening, Notify, Selection, ServerOptions, Servers, Store, StoreOptions};
 use outboxd_test_support::postgres::TestPostgres;

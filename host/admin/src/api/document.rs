@@ -8,7 +8,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{Content, OpenApi, Paths, Ref, RefOr, Required, ResponseBuilder};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
-use crate::operations::filter::{FILTERS, MORE_FILTERS};
+use crate::operations::filter::FILTERS;
 use crate::operations::selected::is_zero;
 
 #[derive(utoipa::OpenApi)]
@@ -178,6 +178,6 @@ impl IntoParams for Filters {
                 .required(Required::False);
             parameter.description(Some(description)).schema(Some(schema)).build()
         };
-        FILTERS.into_iter().chain(MORE_FILTERS).map(to_parameter).collect()
+        FILTERS.into_iter().map(to_parameter).collect()
     }
 }

@@ -269,7 +269,7 @@ pub async fn enable_endpoint(
     let store = &*admin.store;
     let spacing = parse_rate(rate.as_deref())?;
     let resent = if resend {
-        endpoints::resend(store, &operator, &endpoint, spacing, admin.event_types()).await?
+        endpoints::resend(store, &operator, &endpoint, spacing, admin.handlers.routing()).await?
     } else {
         endpoints::enable(store, &operator, &endpoint).await?;
         endpoints::Resent::default()

@@ -163,7 +163,7 @@ impl EraseRequest {
     fn plan(&self, admin: &Admin) -> Result<ErasePlan, String> {
         let flag = |flag: Option<bool>| flag.map(|flag| flag.to_string());
         // The length makes the compiler check that every filter of a search is here.
-        let filters: [_; Terms::ALL_NAMES.len()] = [
+        let filters: [_; Terms::NAMES.len()] = [
             ("topic", &self.topic),
             ("key", &self.key),
             ("header", &self.header),

@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::operations::activity::Activity;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::middleware::{from_fn_with_state, map_response};
@@ -30,7 +31,6 @@ use crate::operations::across::{Across, Named};
 use crate::operations::events::Event;
 use crate::operations::find::{self, Found};
 use crate::operations::stable_ids::row_id;
-use crate::operations::traffic::Traffic;
 use crate::problems::RelayProblem;
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
@@ -171,7 +171,7 @@ async fn list_messages(
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
     let load_page = |admin: Admin| async move {
-        let ids = find::all_of(&*admin.store, filter, after, limit).await?;
+        let ids = find::all(&*admin.store, filter, after, limit).await?;
         let messages = admin.store.listed(&ids, Extent::ROWS).await?;
         Ok::<_, OutboxError>(Found { messages, ..Found::default() })
     };
@@ -194,15 +194,8 @@ async fn search_messages(
         .search(limit, |admin: Admin| async move {
             // Each outbox scans one window of rows, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
-            find::page_of(
-                find::Rows::Messages,
-                &*admin.store,
-                filter,
-                after,
-                limit,
-                time_to_fill_page,
-            )
-            .await
+            find::page(find::Rows::Messages, &*admin.store, filter, after, limit, time_to_fill_page)
+                .await
         })
         .await?;
     // Matches beyond this page are previewed, so that a busy outbox does not hide a quiet one's.
@@ -245,7 +238,7 @@ async fn get_activity(
     let mut across = selection.across();
     let period = fields.period()?;
     let topic_names = &fields.get_all("topic");
-    let mut sum = Traffic::empty(period);
+    let mut sum = Activity::empty(period);
     let load_traffic = |admin: Admin| async move {
         Ok::<_, OutboxError>(topics::traffic(&admin, period, topic_names).await)
     };

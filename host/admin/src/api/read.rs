@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use crate::operations::activity::Activity;
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use outboxd_plugin::PluginInfo;
 use outboxd_store::{Extent, Intervention, KeySummary, Listed, MessageFilter, Search};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::{IntoParams, ToSchema};
 
 use super::document::Filters;
@@ -21,7 +23,6 @@ use crate::operations::events::Event;
 use crate::operations::filter::Filter;
 use crate::operations::find::{self, Rows};
 use crate::operations::stable_ids::row_id;
-use crate::operations::traffic::Traffic;
 use crate::problems::{self, RelayProblem};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::schedules::{self, ScheduleStatus};
@@ -145,7 +146,7 @@ pub async fn list_messages(
             .map(|summary| Listed { summary, last: None, payload_start: String::new() })
             .collect()
     } else {
-        let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
+        let ids = find::all(&*admin.store, &filter, after, limit as usize).await?;
         admin.store.listed(&ids, Extent::ROWS).await?
     };
     // An `Event` adds a message's event type and recipients, if it has any.
@@ -154,17 +155,30 @@ pub async fn list_messages(
 
 /// Converts a filter that has at most one state and no other condition. The store can list such
 /// messages directly, which reads fewer rows than a search.
-fn as_list_filter(
-    Filter { query, recipients, in_doubt, scheduled, captured }: &Filter,
-) -> Option<MessageFilter> {
-    let state = query.search.states.first().copied();
-    let only_state = Search { states: Vec::from_iter(state), ..Search::default() };
-    let has_other_conditions =
-        *query != only_state.into() || recipients.narrows() || *in_doubt || *scheduled || *captured;
-    if has_other_conditions {
+fn as_list_filter(filter: &Filter) -> Option<MessageFilter> {
+    let state = filter.search.states.first().copied();
+    let mut only_state =
+        Filter::from(Search { states: Vec::from_iter(state), ..Search::default() });
+    only_state.search.recipients.copies = filter.search.recipients.copies;
+    if *filter != only_state {
         return None;
     }
     Some(MessageFilter { state, topic: None, reason: None })
+}
+
+/// The attempts of a period, and which of them only routed a message.
+#[derive(Serialize, utoipa::ToSchema)]
+pub struct Traffic {
+    #[serde(flatten)]
+    activity: Activity,
+    /// By topic, the part of `delivered` that was only copied for subscribers or endpoints.
+    routed: BTreeMap<String, Vec<i64>>,
+}
+
+impl From<Activity> for Traffic {
+    fn from(mut activity: Activity) -> Traffic {
+        Traffic { routed: std::mem::take(&mut activity.routed), activity }
+    }
 }
 
 /// One page of a search.
@@ -208,7 +222,7 @@ pub async fn search_messages(
     let limit = limit?.get().max(1);
     let filter = fields.filter(&admin.handlers.routing())?;
     let time_to_fill_page = Duration::ZERO;
-    let found = find::page_of(
+    let found = find::page(
         Rows::Messages,
         &*admin.store,
         &filter,
@@ -264,7 +278,7 @@ pub async fn get_activity(
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> Result<Json<Traffic>, RequestError> {
     let Query(fields) = fields?;
-    Ok(Json(topics::traffic(&admin, fields.period()?, &fields.get_all("topic")).await))
+    Ok(Json(topics::traffic(&admin, fields.period()?, &fields.get_all("topic")).await.into()))
 }
 
 /// Group failures by cause

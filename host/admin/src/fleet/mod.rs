@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use metrics_exporter_prometheus::PrometheusHandle;
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_brokers::Brokers;
 use outboxd_plugin::PluginInfo;
 use secrecy::SecretString;
@@ -26,7 +26,7 @@ pub struct FleetAdmin {
     pub version: &'static str,
     pub environment: Option<String>,
     pub metrics: PrometheusHandle,
-    pub handlers: Arc<dyn Handlers>,
+    pub handlers: Arc<dyn Plugins>,
     pub plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
     pub brokers: Brokers,
     pub outboxes: Outboxes,

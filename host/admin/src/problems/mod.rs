@@ -7,8 +7,8 @@ mod problem;
 
 use std::sync::Arc;
 
-use outboxd_base::handler::{Handlers, adapt};
 use outboxd_base::plugins::Bottleneck;
+use outboxd_base::plugins::Plugins;
 use outboxd_base::problems::Reports;
 use outboxd_brokers::Brokers;
 use outboxd_core::CopyTopic;
@@ -136,7 +136,7 @@ fn page_without_counts(problems: &mut [RelayProblem]) {
 /// Lists the problems that belong to no outbox: those of brokers, plugins, shared limits and the
 /// process's own tasks.
 pub(crate) fn of_process(
-    handlers: &Arc<dyn Handlers>,
+    handlers: &Arc<dyn Plugins>,
     plugins: &[PluginInfo],
     brokers: &Brokers,
 ) -> Vec<RelayProblem> {
@@ -160,7 +160,7 @@ pub(crate) fn of_process(
             add("plugin", Some(&plugin.name), format!("Plugin {} is still loading.", plugin.name));
         }
     }
-    for status in adapt(handlers.clone()).statuses() {
+    for status in handlers.statuses() {
         if status.paused_servers > 0 {
             let receivers = counted(status.paused_servers as u64, "receiver");
             add(

@@ -3,7 +3,7 @@
 //!
 //! An attempt has two sources. Its *entry* in the message's history is a summary, with the result,
 //! the error, and the last request and response. Its *record* has the exchanges and the log. The
-//! record is empty if an older relay made the attempt, so the entry fills in what the record lacks.
+//! record is empty if the entry has no transcript, so the entry fills in what the record lacks.
 
 use maud::{Markup, html};
 use outboxd_base::times::span;

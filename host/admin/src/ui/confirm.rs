@@ -31,7 +31,7 @@ pub async fn show(
 ) -> PageResult {
     let Path(action) = action?;
     let Query(fields) = fields?;
-    fields.reject_unknown(&[&Terms::ALL_NAMES, &["include_expired"]])?;
+    fields.reject_unknown(&[&Terms::NAMES, &["include_expired"]])?;
     let terms = fields.terms();
     let include_expired = fields.get("include_expired") == Some("true");
     let filters = terms
@@ -49,7 +49,7 @@ pub async fn show(
     let PreparedAction { plan, selected, in_doubt_skipped, .. } =
         request.prepare(&admin, action).await?;
     // The parsed filters, narrowed to the states that the action applies to.
-    let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
+    let search = plan.filter().map(|filter| filter.search.clone()).unwrap_or_default();
     let question = sentence(&plan.describe(&selected));
     let count = selected.ids.len() as u64;
     let consequence = match action {

@@ -59,7 +59,7 @@ pub async fn success_rate_and_log(
                 id,
                 &message,
                 types.of_message(&message),
-                &AttemptRecord::load(store, id, &message).await?,
+                &AttemptRecord::all(&message),
                 endpoint,
                 &page_link(fields.get("after")),
             ));
@@ -109,7 +109,7 @@ async fn find_page(
     // None of the log's filters names a plugin, so parsing them needs no list of plugins.
     let filter = endpoint_terms.filter(&[]).map_err(RequestError::BadRequest)?;
     let found =
-        find::page_of(Rows::Messages, store, &filter, after, PAGE_SIZE, SEARCH_TIME_MAX).await?;
+        find::page(Rows::Messages, store, &filter, after, PAGE_SIZE, SEARCH_TIME_MAX).await?;
     let search_extent =
         found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
     let ids = found.messages.into_iter().map(|listed| listed.summary.id).collect();

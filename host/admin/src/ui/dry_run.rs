@@ -17,7 +17,7 @@ use super::frame::{Page, PageResult};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
 use crate::error::RequestError;
-use crate::operations::dry_run::{DryRun, ResponseSource, choose_by, summary, try_with_record};
+use crate::operations::dry_run::{DryRun, ResponseSource, choose, summary, try_with_record};
 use crate::operations::filter::Terms;
 use crate::operations::format::short_id;
 use crate::operations::responses::{Body, Sample, Simulated};
@@ -47,7 +47,7 @@ pub async fn show(
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
-    fields.reject_unknown(&[&Terms::ALL_NAMES, &["file", "accepts"], &CUSTOM_RESPONSE_FIELDS])?;
+    fields.reject_unknown(&[&Terms::NAMES, &["file", "accepts"], &CUSTOM_RESPONSE_FIELDS])?;
     Ok(render_page(&admin, &fields, html! {}).await)
 }
 
@@ -63,7 +63,7 @@ pub async fn run(
     let (_sandbox_lock, plugin) =
         loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
     // Select the dead letters to try. The extra ID only shows whether more messages match.
-    let ids = choose_by(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
+    let ids = choose(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
     let mut runs = Vec::new();
     for id in ids.iter().take(MESSAGES_MAX) {

@@ -97,7 +97,7 @@ pub async fn act(
                 &operator,
                 &endpoint,
                 default_spacing,
-                admin.event_types(),
+                admin.handlers.routing(),
             )
             .await?;
             changed = resent.count;
@@ -106,9 +106,7 @@ pub async fn act(
         Action::ResendOne => {
             let ids = vec![parse_id(fields.get("message").unwrap_or_default())?];
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
-            let replay = Replay::new(store, request, admin.handlers.routing(), now_ms())
-                .await?
-                .with_types(admin.event_types());
+            let replay = Replay::new(store, request, admin.handlers.routing(), now_ms()).await?;
             let selection = replay.select(store, 1).await?;
             let ignore_progress = |_: u64| {};
             changed =

@@ -80,7 +80,7 @@ pub async fn act_on_messages(
     let Path(action) = action?;
     let fields = &form.fields;
     let field = |name: &str| fields.get(name).map(str::to_owned);
-    let filter_names = Terms::ALL_NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
+    let filter_names = Terms::NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
     let option_names =
         ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
     fields.reject_unknown(&[&option_names, &filter_names.each_ref().map(String::as_str)])?;

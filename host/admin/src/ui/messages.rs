@@ -43,16 +43,15 @@ pub struct MessageSearch {
 
 impl MessageSearch {
     pub fn parse(fields: &Fields, plugins: &[Routing]) -> Result<MessageSearch, RequestError> {
-        fields.reject_unknown(&[&Terms::ALL_NAMES, &["after"], notice::PARAMETERS])?;
+        fields.reject_unknown(&[&Terms::NAMES, &["after"], notice::PARAMETERS])?;
         let mut filter = fields.filter(plugins)?;
-        let query = &mut filter.query;
-        let lists_dead_letters = query.search.states == [MessageState::Dead];
+        let lists_dead_letters = filter.search.states == [MessageState::Dead];
         let title = if lists_dead_letters { "Dead letters" } else { "Messages" };
         // Discarded messages need no more attention, so they are not listed among the dead letters
         // unless the operator asks for a reason or an ID. The filter `failed` excludes them.
         let hides_discarded =
-            lists_dead_letters && query.search.reasons.is_empty() && query.id.is_none();
-        query.search.failed |= hides_discarded;
+            lists_dead_letters && filter.search.reasons.is_empty() && filter.id.is_none();
+        filter.search.failed |= hides_discarded;
         Ok(MessageSearch {
             title,
             terms: fields.terms(),
@@ -83,19 +82,18 @@ pub async fn show(
     let search = MessageSearch::parse(&fields, &admin.handlers.routing())?;
     let discarded_link = search.discarded_link();
     let MessageSearch { title, terms, filter, after, .. } = search;
-    let query = &filter.query;
     // A search reads only a limited number of messages. With no extra time, it stops there even if
     // the page isn't full, and `found.searched` is then that number.
     let time_to_fill_page = Duration::ZERO;
     let found =
-        find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page)
+        find::page(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page)
             .await?;
     // The text in the search field may be a tenant's name. If so, its endpoints are shown too.
-    let possible_tenant = fields.get("tenant").or(query.search.text.as_deref());
+    let possible_tenant = fields.get("tenant").or(filter.search.text.as_deref());
     let tenant_endpoints = endpoints::of_tenant(&admin, possible_tenant).await;
     let has_stopped_early = found.searched.is_some();
     let index_advice =
-        if has_stopped_early { find::index_advice(&*admin.store, query).await } else { None };
+        if has_stopped_early { find::index_advice(&*admin.store, &filter).await } else { None };
     let page_link = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
     let events = Event::all(&*admin.store, found.messages, &admin.event_types()).await?;
@@ -116,7 +114,7 @@ pub async fn show(
         }
         @if let Some(advice) = index_advice { p.caveat { (sentence(advice)) "." } }
         @if is_empty {
-            p.panel.empty { "No messages match." @if let Some(advice) = find::field_advice(query) { " " (text(&sentence(&advice), 500)) } }
+            p.panel.empty { "No messages match." @if let Some(advice) = find::field_advice(&filter) { " " (text(&sentence(&advice), 500)) } }
         } @else {
             form.panel method="post" {
                 (csrf_field())
@@ -139,7 +137,7 @@ pub async fn show(
 
 /// Whether the filter can match a message in a state that the action applies to.
 fn can_apply(action: Action, filter: &Filter) -> bool {
-    action.states().iter().any(|state| filter.query.search.takes(*state))
+    action.states().iter().any(|state| filter.search.takes(*state))
 }
 
 /// Shows the links to the pages that act on all matches.
@@ -147,7 +145,7 @@ fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
     html! {
         div.actions role="group" aria-label="Actions on all matches" {
             @if can_apply(Action::Redrive, filter) { a.button href=(url(link_with("/try", terms, &[]))) { "Try a plugin…" } }
-            @if filter.query.search.states == [MessageState::Delivered] {
+            @if filter.search.states == [MessageState::Delivered] {
                 // The link drops the state filter, unless the list is filtered by endpoint. Without
                 // the state, that endpoint would also get the messages that it missed.
                 @let states = if terms.values("endpoint").is_empty() { vec![] } else { terms.values("state") };

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
-use outboxd_base::handler::adapt;
 use outboxd_base::plugins::{Bottleneck, PluginStatus};
 use outboxd_plugin::PluginInfo;
 use tokio::time::timeout;
@@ -16,7 +15,7 @@ use crate::topics::READ_TIMEOUT;
 
 /// Returns what limits each plugin on this relay.
 pub fn statuses(admin: &Admin) -> Vec<PluginStatus> {
-    adapt(admin.handlers.clone()).statuses()
+    admin.handlers.statuses()
 }
 
 /// Returns the names of the paused plugins. The set is empty if the database doesn't respond, which

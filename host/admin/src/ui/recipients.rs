@@ -60,7 +60,7 @@ async fn latest_attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup,
     else {
         return Ok(html! {});
     };
-    let records = AttemptRecord::load(&*admin.store, id, &message).await?;
+    let records = AttemptRecord::all(&message);
     // Attempts often repeat a long text, which is then shown only once.
     let mut shown_texts = ShownOnce::default();
     let list = html! {

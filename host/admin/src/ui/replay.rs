@@ -59,7 +59,7 @@ pub async fn show(
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
-    fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
+    fields.reject_unknown(&[&Terms::NAMES, &OPTIONS])?;
     // `terms` are the search filters. `prepare` selects the messages, and changes nothing.
     let terms = fields.terms();
     let prepared = parse_request(&fields).prepare(&admin).await?;
@@ -186,7 +186,7 @@ pub async fn run(
     Extension(operator): Extension<Person>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    form.fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS, &["rate", "selection", "back"]])?;
+    form.fields.reject_unknown(&[&Terms::NAMES, &OPTIONS, &["rate", "selection", "back"]])?;
     if form.fields.get("selection").is_none() {
         return Err(crate::error::RequestError::BadRequest(
             "the form has no selection; confirm the replay on its page".into(),

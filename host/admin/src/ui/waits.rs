@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use outboxd_base::handler::Route;
+use outboxd_base::plugins::Route;
 use outboxd_base::times::span;
 use outboxd_core::{KeyPauseCause, MessageId, Order, State};
 use outboxd_store::{MessageDetail, OutboxError};
@@ -54,7 +54,7 @@ pub async fn section(
         reasons.push(html! { "Its plugin's " (limit) });
     }
     if reasons.is_empty() {
-        let has_rate = route.as_ref().is_some_and(|route| route.rate.is_some());
+        let has_rate = route.as_ref().is_some_and(|route| route.limits.rate.is_some());
         reasons.push(html! { "A free slot of its plugin" @if has_rate { ", within the plugin's rate limit" } "." });
     }
     Ok(html! {

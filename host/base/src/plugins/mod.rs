@@ -6,28 +6,25 @@
 //! No trait method has a default. Otherwise a wrapper could turn a feature off by leaving a method
 //! out.
 
+mod checkpoints;
 pub mod pacing;
-pub(crate) mod types;
+mod result;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Contacts, Previous};
+use outboxd_core::concurrency::Restraint;
+use outboxd_core::failure::Previous;
 use outboxd_core::header_keys::HeaderKeys;
-use outboxd_core::transcript::Transcript;
-use outboxd_core::{
-    Admission, BatchLimits, Claim, EventTypes, Jitter, Order, Outcome, Rate, RetryPolicy, Routing,
-};
+use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use self::pacing::{CallPacing, Paced};
-// Not exported here: cargo-semver-checks considers a trait sealed if a hidden module exports it
-// too.
-use self::types::Checkpoints;
-pub use self::types::{CheckpointError, Handled, PluginConcurrency, Scaling};
+pub use self::checkpoints::{CheckpointError, Checkpoints};
+use self::pacing::CallPacing;
+pub use self::result::{BatchBackoff, CallResult, Evidence};
 use crate::endpoints::{Endpoints, Recipient};
 use crate::schedule::Schedule;
 
@@ -103,68 +100,6 @@ pub struct OpenBatch {
     pub is_full: bool,
 }
 
-/// Everything that the relay learns from an attempt.
-#[derive(Clone, Debug)]
-pub struct CallResult {
-    pub handled: Handled,
-    /// The dependencies that the call used.
-    pub contacts: Contacts,
-    /// The handler's last log lines, redacted. A successful call keeps at most a warning, unless
-    /// its attempts are recorded in full.
-    pub log: Option<String>,
-    /// The requests that the call sent, and their responses.
-    pub transcript: Transcript,
-    /// Those of this attempt and the earlier ones. Empty if no plugin was called.
-    pub header_keys: HeaderKeys,
-    /// Whether the call may have changed something outside the relay.
-    pub had_effects: bool,
-    /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have
-    /// arrived.
-    pub doubt: Option<String>,
-    /// Whether the call was held back, or a destination refused its requests.
-    pub paced: Paced,
-    /// How long the call has waited for memory.
-    pub memory_wait: Duration,
-    /// Whether the call was ended because others needed its memory.
-    pub made_room: bool,
-    /// Set if this message must be retried in a smaller batch, of at most this size.
-    pub batch_max: Option<usize>,
-    /// Dropped when the relay has taken this result. Through the token's tracker, the relay can
-    /// wait for the other results of the same batch, and write them together.
-    pub returning: Option<TaskTrackerToken>,
-    /// Shared by all results of a batch. The relay sets it for the first of them.
-    pub batch_backoff: Option<Arc<OnceLock<BatchBackoff>>>,
-}
-
-/// What the delays of a batch's messages are computed from, so that they are due together and form
-/// a batch again.
-#[derive(Clone, Copy, Debug)]
-pub struct BatchBackoff {
-    pub jitter: Jitter,
-    /// How often the batch counts as having been throttled before.
-    pub throttled: u8,
-}
-
-impl From<Handled> for CallResult {
-    fn from(handled: Handled) -> CallResult {
-        CallResult {
-            handled,
-            contacts: Contacts::default(),
-            log: None,
-            transcript: Transcript::default(),
-            header_keys: HeaderKeys::default(),
-            had_effects: true,
-            doubt: None,
-            paced: Paced::No,
-            memory_wait: Duration::ZERO,
-            made_room: false,
-            batch_max: None,
-            returning: None,
-            batch_backoff: None,
-        }
-    }
-}
-
 /// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its
 /// handler.
 pub trait Plugins: Send + Sync {
@@ -187,14 +122,8 @@ pub trait Plugins: Send + Sync {
     /// Returns which messages each running plugin gets.
     fn routing(&self) -> Vec<Routing>;
 
-    /// Returns the `event_type` and `subscribe_types` of a running plugin.
-    fn event_types(&self, plugin: &str) -> Option<EventTypes>;
-
     /// Returns whether plugins are still being loaded for the first time.
     fn is_loading(&self) -> bool;
-
-    /// Returns what limits the growth of a plugin's concurrency, unless that is fixed.
-    fn scaling(&self, plugin: &str) -> Option<Scaling>;
 
     /// Returns what limits each plugin that has had messages. Only a relay knows that.
     fn statuses(&self) -> Vec<PluginStatus>;
@@ -226,10 +155,6 @@ impl<L: Layer> Plugins for L {
         self.inner().count()
     }
 
-    fn scaling(&self, plugin: &str) -> Option<Scaling> {
-        self.inner().scaling(plugin)
-    }
-
     fn digest(&self, topic: &str) -> Option<Arc<str>> {
         self.inner().digest(topic)
     }
@@ -244,10 +169,6 @@ impl<L: Layer> Plugins for L {
 
     fn routing(&self) -> Vec<Routing> {
         self.inner().routing()
-    }
-
-    fn event_types(&self, plugin: &str) -> Option<EventTypes> {
-        self.inner().event_types(plugin)
     }
 
     fn is_loading(&self) -> bool {
@@ -270,6 +191,14 @@ pub struct Route {
     pub spacing: Duration,
     /// Whether its messages may be claimed now.
     pub admission: Admission,
+}
+
+impl Route {
+    /// Returns whether the plugin is parked, which means that it fails on every message. It still
+    /// gets new messages, and the failed ones wait.
+    pub fn is_parked(&self) -> bool {
+        self.admission != Admission::Open
+    }
 }
 
 /// The limits that all topics of a plugin share.
@@ -299,6 +228,22 @@ pub struct PluginLimits {
     /// How many messages of the largest size fit into the memory that is left, for the claims of
     /// all plugins together. It is zero while a call of this plugin waits for memory.
     pub messages_that_fit: Option<usize>,
+}
+
+/// The facts about a plugin that limit how far the relay raises its concurrency.
+#[derive(Clone, Copy, Debug)]
+pub struct Scaling {
+    /// The longest time that a call can take.
+    pub deadline: Duration,
+}
+
+/// How many calls a plugin may run now, and why not more.
+#[derive(Clone, Debug)]
+pub struct PluginConcurrency {
+    pub plugin: Arc<str>,
+    pub limit: usize,
+    pub is_automatic: bool,
+    pub restraint: Restraint,
 }
 
 /// What limits a plugin on this relay.

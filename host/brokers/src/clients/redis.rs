@@ -152,10 +152,7 @@ impl Redis {
         message: &Outgoing,
         reply: Result<Value, RedisError>,
     ) -> Result<(), BrokerError> {
-        redis_scripts::result_of(
-            &message.id,
-            &reply.map_err(|error| self.classify_send_error(&error))?,
-        )
+        redis_scripts::result_of(message, &reply.map_err(|error| self.classify_send_error(&error))?)
     }
 
     fn command_for(&self, message: &Outgoing) -> Result<Cmd, BrokerError> {

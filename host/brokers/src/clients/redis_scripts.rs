@@ -5,7 +5,6 @@ use std::sync::{LazyLock, Once};
 
 use redis::{Cmd, Value};
 
-use crate::duplicates;
 use crate::error::BrokerError;
 use crate::message::Outgoing;
 use crate::options::{Protocol, RedisOptions};
@@ -25,7 +24,7 @@ pub(super) fn command_for(
     is_cluster: bool,
 ) -> Result<Cmd, BrokerError> {
     let lifetime_ms = options.remember.as_millis() as u64;
-    if RedisWrite::is_marked(message) {
+    if message.is_commands {
         let lifetime_ms = options.remember_writes.as_millis() as u64;
         return write_once(&RedisWrite::parse(message.body())?, message, lifetime_ms, is_cluster);
     }
@@ -97,7 +96,7 @@ fn dedup_key(key: &str, id: &str, is_cluster: bool) -> Result<String, BrokerErro
     }
 }
 
-pub(super) fn result_of(id: &str, mut reply: &Value) -> Result<(), BrokerError> {
+pub(super) fn result_of(message: &Outgoing, mut reply: &Value) -> Result<(), BrokerError> {
     if let Some([entry, Value::BulkString(why)]) = reply.as_sequence() {
         static WARNING: Once = Once::new();
         WARNING.call_once(|| {
@@ -109,7 +108,7 @@ pub(super) fn result_of(id: &str, mut reply: &Value) -> Result<(), BrokerError> 
         reply = entry;
     }
     if matches!(reply, Value::BulkString(text) if text == b"duplicate") {
-        duplicates::note(id);
+        message.note_duplicate();
     }
     if is_stored(reply) {
         Ok(())

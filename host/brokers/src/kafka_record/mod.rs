@@ -9,7 +9,8 @@ use std::borrow::Cow;
 
 use outboxd_core::safe_text;
 
-use crate::message::{Outgoing, SendError};
+use crate::BrokerError;
+use crate::message::Outgoing;
 
 pub(crate) const OPTION_PREFIX: &str = "outboxd:kafka-";
 
@@ -35,7 +36,7 @@ struct Converter<'a> {
 }
 
 impl Record<'_> {
-    pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, SendError> {
+    pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, BrokerError> {
         let mut record =
             Record { message, key: None, value: None, partition: None, timestamp_ms: None };
         let mut key_converter = Converter::default();
@@ -84,14 +85,14 @@ impl Converter<'_> {
         &self,
         part: &str,
         bytes: Option<&'a [u8]>,
-    ) -> Result<Option<Cow<'a, [u8]>>, SendError> {
+    ) -> Result<Option<Cow<'a, [u8]>>, BrokerError> {
         match (self.name.unwrap_or("string"), self.schema) {
             ("json", Some(schema)) if !json_converter::is_string_schema(schema) => {
                 Err(invalid(&format!("{part} schema"), schema, "the schema of a string"))
             }
             ("json", schema) => {
                 let not_text = |_| {
-                    SendError::Refused(format!(
+                    BrokerError::Refused(format!(
                         "the {part} must be UTF-8 for the converter \"json\""
                     ))
                 };
@@ -116,8 +117,8 @@ impl Converter<'_> {
     }
 }
 
-fn invalid(what: &str, value: &str, expected: &str) -> SendError {
-    SendError::Refused(format!("{what} {:?} must be {expected}", safe_text(value, 100)))
+fn invalid(what: &str, value: &str, expected: &str) -> BrokerError {
+    BrokerError::Refused(format!("{what} {:?} must be {expected}", safe_text(value, 100)))
 }
 
 #[cfg(test)]
@@ -176,7 +177,7 @@ mod tests {
             let error =
                 message(Some("abc"), Some(b"\xff"), options).check(Protocol::Kafka).unwrap_err();
 
-            assert!(matches!(&error, SendError::Refused(why) if why.contains(words)), "{error}");
+            assert!(matches!(&error, BrokerError::Refused(why) if why.contains(words)), "{error}");
         }
         let error = message(None, None, &[("partition", "1")]).check(Protocol::Nats).unwrap_err();
         assert!(error.to_string().contains("only for Kafka"), "{error}");

@@ -19,7 +19,8 @@ use serde_json::{Map, Value};
 use self::address::{address, mailboxes};
 use self::content::Content;
 use self::text::single_line;
-use crate::message::{Outgoing, SendError};
+use crate::BrokerError;
+use crate::message::Outgoing;
 
 /// The most recipients of an email. Every server must accept this many (RFC 5321, 4.5.3.1.8).
 const RECIPIENTS_MAX: usize = 100;
@@ -39,12 +40,12 @@ pub(crate) struct Mail {
 }
 
 impl Mail {
-    pub(crate) fn of(message: &Outgoing) -> Result<Mail, SendError> {
+    pub(crate) fn of(message: &Outgoing) -> Result<Mail, BrokerError> {
         // The sender comes from the plugin's settings or code, so an operator can fix it.
         let sender = address(&message.destination).map_err(|why| {
-            SendError::Denied(format!("the destination must be the sender's address, but {why}"))
+            BrokerError::Denied(format!("the destination must be the sender's address, but {why}"))
         })?;
-        Mail::from_sender(sender, message).map_err(SendError::Refused)
+        Mail::from_sender(sender, message).map_err(BrokerError::Refused)
     }
 
     fn from_sender(sender: Address, message: &Outgoing) -> Result<Mail, String> {

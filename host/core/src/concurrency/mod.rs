@@ -1,14 +1,7 @@
 //! Decides how many calls a plugin runs at once with `relay.concurrency = "auto"`.
-//!
-//! `limit.rs` has the algorithm that relays use. `compat.rs` has an earlier one, which is released
-//! API.
 
-mod compat;
 mod limit;
 
-use std::time::Duration;
-
-pub use compat::{Concurrency, Started};
 pub use limit::{Bounds, Call, Limit};
 
 /// The number of slots that a plugin starts with. Only timeouts and refusals lead to fewer.
@@ -61,15 +54,4 @@ impl Restraint {
             Restraint::RelaySetting => "relay-setting",
         }
     }
-}
-
-/// The upper bounds on a plugin's slots.
-#[derive(Clone, Copy, Debug)]
-pub struct Headroom {
-    /// The slots that the other plugins leave.
-    pub slots: usize,
-    /// How many of the plugin's instances fit into the memory that the other plugins leave.
-    pub instances: usize,
-    /// The deadline of the plugin's calls.
-    pub deadline: Duration,
 }

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use super::{Dependency, Past, Wait};
+use super::{Dependency, Previous, Wait};
 use crate::{
     Attempt, Backoff, Blame, Called, Claim, Jitter, KEY_FAILURES_MAX, KeyPause, KeyPauseCause,
     Order, Outcome, Reason, RetryPolicy, Target, Transition, decide, decide_key_pause,
@@ -46,7 +46,7 @@ const BREAKER_PAUSE_FACTOR: u32 = 10;
 pub struct EndedAttempt<'a> {
     pub claim: &'a Claim,
     /// What is known from the message's earlier attempts, and when it expires.
-    pub past: &'a Past,
+    pub past: &'a Previous,
     /// The attempt's number, which a new lease may have raised since the claim.
     pub attempt: Attempt,
     pub policy: &'a RetryPolicy,
@@ -331,9 +331,9 @@ mod tests {
         Outcome::Fault { reason, error: "failed".into(), blame }
     }
 
-    fn past_after(wait: Wait, age: Duration) -> Past {
+    fn past_after(wait: Wait, age: Duration) -> Previous {
         let last = LastAttempt { age, wait: Some(wait), ..LastAttempt::default() };
-        Past { is_retry: true, last: Some(last.into()), expires_in: None }
+        Previous { is_retry: true, last: Some(last.into()), ..Previous::default() }
     }
 
     /// The fourth attempt of a limited key that has failed ten times. Its backoff is 8 s.
@@ -360,7 +360,7 @@ mod tests {
         }
     }
 
-    fn ended<'a>(claim: &'a Claim, past: &'a Past, outcome: &'a Outcome) -> EndedAttempt<'a> {
+    fn ended<'a>(claim: &'a Claim, past: &'a Previous, outcome: &'a Outcome) -> EndedAttempt<'a> {
         static POLICY: LazyLock<RetryPolicy> = LazyLock::new(RetryPolicy::default);
         EndedAttempt {
             claim,
@@ -380,7 +380,7 @@ mod tests {
 
     fn conclude_with(
         outcome: &Outcome,
-        past: &Past,
+        past: &Previous,
         outage: Option<Duration>,
         change: fn(&mut EndedAttempt),
     ) -> Conclusion {
@@ -393,7 +393,7 @@ mod tests {
     /// Returns the delay and the earliest time to wake the message, in seconds.
     fn delay_and_earliest(
         outcome: &Outcome,
-        past: &Past,
+        past: &Previous,
         outage: Option<Duration>,
         change: fn(&mut EndedAttempt),
     ) -> (u64, u64) {
@@ -403,8 +403,8 @@ mod tests {
 
     #[test]
     fn an_outage_lengthens_the_delay_up_to_the_policys_longest_and_half_the_time_to_expiry() {
-        let new = Past::default();
-        let expiring = Past { expires_in: Some(100 * SECOND), ..Past::default() };
+        let new = Previous::default();
+        let expiring = Previous { expires_in: Some(100 * SECOND), ..Previous::default() };
 
         assert_eq!(delay_and_earliest(&retry(None), &new, None, |_| {}), (8, 0));
         assert_eq!(delay_and_earliest(&retry(None), &new, MINUTE, |_| {}), (600, 0));
@@ -414,7 +414,7 @@ mod tests {
 
     #[test]
     fn a_delay_that_the_plugin_chose_is_kept_and_retry_after_is_never_shortened() {
-        let new = Past::default();
+        let new = Previous::default();
 
         assert_eq!(delay_and_earliest(&retry(Some(2 * SECOND)), &new, MINUTE, |_| {}), (2, 2));
         assert_eq!(
@@ -543,7 +543,7 @@ mod tests {
     #[test]
     fn a_keys_circuit_breaker_ignores_fast_errors_and_pauses_long_only_for_a_hanging_target() {
         let pause = |change| {
-            let rest = conclude_with(&retry(None), &Past::default(), None, change).rest;
+            let rest = conclude_with(&retry(None), &Previous::default(), None, change).rest;
             (rest.time.as_secs(), rest.failures.unwrap())
         };
 
@@ -574,7 +574,7 @@ mod tests {
     fn a_hanging_retry_does_not_open_a_limited_keys_circuit_breaker() {
         let failures = |is_retry| {
             let closed = Claim { key_failures: KEY_FAILURES_MAX - 1, ..claim() };
-            let past = Past { is_retry, ..Past::default() };
+            let past = Previous { is_retry, ..Previous::default() };
             let outcome = retry(None);
             let ended = EndedAttempt {
                 target: Target::Failed,

@@ -76,15 +76,6 @@ impl Write for Fnv1a {
     }
 }
 
-/// What a handler reports about a call in addition to its outcome, in a Rust program that embeds
-/// the relay.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CallDetails {
-    pub contacts: Contacts,
-    /// The handler's last log lines, redacted. A call that succeeded has at most a warning.
-    pub log: Option<String>,
-}
-
 /// The dependencies that one call has used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contacts(Vec<Dependency>);

@@ -44,7 +44,7 @@ mod wait;
 
 pub use conclude::{Conclusion, EndedAttempt};
 pub use dead_letter::{dead_letter_event, is_dead_letter_event};
-pub use dependency::{CallDetails, Contacts, Dependency};
+pub use dependency::{Contacts, Dependency};
 pub use early_retries::{DelayedMessage, EarlyRetries, Position};
 pub use health::{Admission, Fault, Health};
 pub use off_schedule::{HELD_BACK, HOLD_MAX};
@@ -53,12 +53,7 @@ pub use previous::{Carryover, Previous};
 pub use retry_share::SlotUse;
 pub use retry_share::{Pick, RetryShare, retry_slots};
 pub use streak::Streak;
-pub use wait::{LastAttempt, Past, Wait};
-
-/// The earlier name of this type, which released programs use.
-pub use conclude::EndedAttempt as Ended;
-/// The earlier names of these types, which released programs use.
-pub use early_retries::{DelayedMessage as Sleeper, EarlyRetries as Sleepers};
+pub use wait::{LastAttempt, Wait};
 
 /// Returns an instant for a test to start from.
 #[cfg(test)]

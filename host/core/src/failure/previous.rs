@@ -1,20 +1,23 @@
 //! What a claim returns about a message's earlier attempts.
 //!
-//! Most of it is read from the last entry of the message's history. [`Past`] is released API and
-//! can't get new fields, so [`Previous`] wraps it and adds the newer ones.
+//! Most of it is read from the last entry of the message's history.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Past;
+use super::LastAttempt;
 use crate::header_keys::HeaderKeys;
 
 /// Everything that a claim knows about a message's earlier attempts and its place in the queue. The
 /// default describes a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Previous {
-    pub past: Past,
+    /// Whether a plugin was called with the message before.
+    pub is_retry: bool,
+    pub last: Option<Box<LastAttempt>>,
+    /// The time until `expires_at`.
+    pub expires_in: Option<Duration>,
     pub carryover: Carryover,
     /// How long ago the message was published.
     pub age: Duration,
@@ -53,9 +56,39 @@ pub struct Carryover {
 }
 
 impl Previous {
+    /// Returns whether the message is new to the plugin version `digest`. It is, unless its last
+    /// attempt was a fault of that version.
+    pub fn is_new_to(&self, digest: &str) -> bool {
+        !self
+            .last
+            .as_ref()
+            .is_some_and(|last| last.was_fault && last.digest.as_deref() == Some(digest))
+    }
+
+    /// Returns how much earlier this attempt runs than it would on the plain schedule.
+    pub(super) fn ahead_of_schedule(&self) -> Duration {
+        let time_left = |last: &LastAttempt| {
+            Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age))
+        };
+        self.last.as_deref().and_then(time_left).unwrap_or_default()
+    }
+
+    /// Returns the time since the message's first failure.
+    pub(super) fn failing_for(&self) -> Duration {
+        let failing_time = |last: &LastAttempt| {
+            Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age))
+        };
+        self.last.as_deref().and_then(failing_time).unwrap_or_default()
+    }
+
+    /// Returns how often in a row the message was released without using an attempt.
+    pub fn releases(&self) -> u32 {
+        self.last.as_ref().and_then(|last| last.wait).map_or(0, |wait| wait.releases)
+    }
+
     /// Returns how much longer the message would have been held back if it had not been woken.
     pub fn hold_left(&self) -> Option<Duration> {
-        let last = self.past.last.as_ref().filter(|_| self.carryover.held_back)?;
+        let last = self.last.as_ref().filter(|_| self.carryover.held_back)?;
         Duration::from_millis(last.wait?.delay_ms).checked_sub(last.age)
     }
 }
@@ -68,12 +101,6 @@ impl Carryover {
 
     pub fn is_empty(&self) -> bool {
         is_default(self)
-    }
-}
-
-impl From<Past> for Previous {
-    fn from(past: Past) -> Previous {
-        Previous { past, ..Previous::default() }
     }
 }
 

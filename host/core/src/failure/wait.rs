@@ -54,48 +54,6 @@ pub struct LastAttempt {
     pub digest: Option<Arc<str>>,
     /// Whether the plugin itself failed.
     pub was_fault: bool,
-    /// `None` if an older relay wrote the entry, or if the attempt finished the message.
+    /// `None` if the entry lacks it, or if the attempt finished the message.
     pub wait: Option<Wait>,
-}
-
-/// What a claim knows about a message's earlier attempts. The default describes a new message.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past {
-    /// Whether a plugin was called with the message before.
-    pub is_retry: bool,
-    pub last: Option<Box<LastAttempt>>,
-    /// The time until `expires_at`.
-    pub expires_in: Option<Duration>,
-}
-
-impl Past {
-    /// Returns whether the message is new to the plugin version `digest`. It is, unless its last
-    /// attempt was a fault of that version.
-    pub fn is_new_to(&self, digest: &str) -> bool {
-        !self
-            .last
-            .as_ref()
-            .is_some_and(|last| last.was_fault && last.digest.as_deref() == Some(digest))
-    }
-
-    /// Returns how much earlier this attempt runs than it would on the plain schedule.
-    pub(super) fn ahead_of_schedule(&self) -> Duration {
-        let time_left = |last: &LastAttempt| {
-            Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age))
-        };
-        self.last.as_deref().and_then(time_left).unwrap_or_default()
-    }
-
-    /// Returns the time since the message's first failure.
-    pub(super) fn failing_for(&self) -> Duration {
-        let failing_time = |last: &LastAttempt| {
-            Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age))
-        };
-        self.last.as_deref().and_then(failing_time).unwrap_or_default()
-    }
-
-    /// Returns how often in a row the message was released without using an attempt.
-    pub fn releases(&self) -> u32 {
-        self.last.as_ref().and_then(|last| last.wait).map_or(0, |wait| wait.releases)
-    }
 }

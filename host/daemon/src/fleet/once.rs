@@ -19,26 +19,19 @@ use crate::once::deliver_due;
 use crate::outbox::OpenOutbox;
 use crate::process::logging;
 use crate::tasks::Tasks;
-use outboxd_config::{OutboxConfig, OutboxSource, Settings};
+use outboxd_config::{Config, OutboxConfig, OutboxSource};
 
 /// Delivers what is due in every outbox, and prints a summary on stderr.
 pub async fn deliver_all_once(
-    Settings { config, limits, round_interval, threads, .. }: &Settings,
+    config: &Config,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let single_store = None;
     let admin_address = None;
-    let mut delivery = Delivery::prepare(
-        config,
-        *round_interval,
-        *threads,
-        single_store,
-        admin_address,
-        required,
-    )?;
+    let mut delivery = Delivery::prepare(config, single_store, admin_address, required)?;
     let tasks = Tasks::default();
-    delivery.shared_limits(single_store, &tasks).apply(config, limits);
+    delivery.shared_limits(single_store, &tasks).apply(config, &config.limits);
     let shared = Shared::new(config, &delivery);
     // Keep plugins from connecting to the database servers.
     shared.protect_all_servers().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::PluginHost;
@@ -27,7 +27,7 @@ const DNS_LOOKUPS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Shared {
     pub config: Config,
-    pub handlers: Arc<dyn Handlers>,
+    pub handlers: Arc<dyn Plugins>,
     pub metrics: Arc<FleetMetrics>,
     /// Tracks the first load of the plugins.
     pub loading: Loading,

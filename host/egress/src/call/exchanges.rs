@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_brokers::{Outgoing, SendError};
+use outboxd_brokers::{BrokerError, Outgoing};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -69,7 +69,7 @@ impl Exchanges {
         &self,
         broker: &str,
         message: &Outgoing,
-        sent: &Result<(), SendError>,
+        sent: &Result<(), BrokerError>,
         took: Duration,
     ) {
         let Outgoing { destination, key, id, headers, body, .. } = message.clone();
@@ -80,7 +80,7 @@ impl Exchanges {
             id,
             headers: headers.into_iter().collect(),
             body: body.map(|body| String::from_utf8_lossy(&body).into_owned()),
-            answer: sent.as_ref().map_or_else(SendError::kind, |()| "confirmed"),
+            answer: sent.as_ref().map_or_else(BrokerError::kind, |()| "confirmed"),
             ms: took.as_millis() as u64,
         });
     }

@@ -81,7 +81,7 @@ impl Gateway {
     ) -> Arc<Self> {
         Arc::new(Gateway {
             policy,
-            plugin_settings: secrets.plugin_settings().clone(),
+            plugin_settings: Arc::default(),
             secrets,
             named_credentials,
             certificate_pools: Arc::default(),
@@ -98,6 +98,11 @@ impl Gateway {
             at_most_once: false,
             request_lines: Arc::default(),
         })
+    }
+
+    /// Returns a gateway that follows these settings, such as `run --capture`.
+    pub fn with_plugin_settings(&self, plugin_settings: Arc<crate::PluginSettings>) -> Arc<Self> {
+        Arc::new(Gateway { plugin_settings, ..self.clone() })
     }
 
     /// Returns a gateway with the same grants that gets mock responses from `script`. Secret

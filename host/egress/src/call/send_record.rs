@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::redact::RecordRedactor;
 use outboxd_brokers::surrogates::well_formed;
-use outboxd_brokers::{Outgoing, SendError};
+use outboxd_brokers::{BrokerError, Outgoing};
 use outboxd_core::MessageId;
 use outboxd_core::transcript::{Content, Exchange, Failure};
 use serde::Deserialize;
@@ -30,7 +30,7 @@ pub(crate) struct SendRecord {
     message: Option<Box<Outgoing>>,
     started: Instant,
     /// The result, and how long it took to arrive. A success says whether it was a duplicate.
-    completion: OnceLock<(Result<bool, SendError>, Duration)>,
+    completion: OnceLock<(Result<bool, BrokerError>, Duration)>,
 }
 
 impl SendRecord {
@@ -64,7 +64,7 @@ impl SendRecord {
         }
     }
 
-    pub(crate) fn end(&self, result: &Result<(), SendError>, is_duplicate: bool) {
+    pub(crate) fn end(&self, result: &Result<(), BrokerError>, is_duplicate: bool) {
         self.completion
             .get_or_init(|| (result.clone().map(|()| is_duplicate), self.started.elapsed()));
     }
@@ -76,7 +76,7 @@ impl SendRecord {
     /// Returns the redacted form that the outbox message's history stores.
     pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
         let (result, took) = self.completion.get_or_init(|| {
-            (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed())
+            (Err(BrokerError::Unknown("the call ended first".into())), self.started.elapsed())
         });
         let redact = |text: &str| content::redact_and_truncate(text, redactor);
         let failure = result

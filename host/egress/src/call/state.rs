@@ -86,6 +86,7 @@ pub struct SharedState {
     pub(crate) send_ids: Mutex<BTreeSet<(String, String)>>,
     /// The broker and the name of each Redis key that a write has only deleted.
     pub(crate) deleted_keys: Mutex<BTreeSet<(String, String)>>,
+    pub(crate) broker_feedback: OnceLock<Arc<outboxd_brokers::Feedback>>,
     /// The string that the guest puts before and after a secret's name to form a placeholder.
     /// `None` if it writes `{{secret:NAME}}`. See `http/placeholders.rs`.
     pub(crate) marker: Mutex<Option<String>>,
@@ -161,6 +162,7 @@ impl CallEgress {
             resolved_names: Mutex::default(),
             send_ids: Mutex::default(),
             deleted_keys: Mutex::default(),
+            broker_feedback: OnceLock::new(),
             marker: Mutex::default(),
             received_placeholders: Mutex::default(),
             last_refusal: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use outboxd_brokers::{Outgoing, Protocol, SendError};
+use outboxd_brokers::{BrokerError, Outgoing, Protocol};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
@@ -46,15 +46,15 @@ impl BrokerScript {
     }
 
     /// Records a message, and returns the next mock result.
-    pub(crate) fn respond(&self, broker: &str, message: &Outgoing) -> Result<(), SendError> {
+    pub(crate) fn respond(&self, broker: &str, message: &Outgoing) -> Result<(), BrokerError> {
         self.sent.lock().push((broker.into(), message.clone()));
         let why = format!("broker {broker:?}: mocked by the test case");
         match self.confirms.lock().pop_front().and_then(|confirm| confirm.error) {
             None => Ok(()),
-            Some(ScriptedError::Denied) => Err(SendError::Denied(why)),
-            Some(ScriptedError::Refused) => Err(SendError::Refused(why)),
-            Some(ScriptedError::Unavailable) => Err(SendError::Unavailable(why)),
-            Some(ScriptedError::Unknown) => Err(SendError::Unknown(why)),
+            Some(ScriptedError::Denied) => Err(BrokerError::Denied(why)),
+            Some(ScriptedError::Refused) => Err(BrokerError::Refused(why)),
+            Some(ScriptedError::Unavailable) => Err(BrokerError::Unavailable(why)),
+            Some(ScriptedError::Unknown) => Err(BrokerError::Unknown(why)),
         }
     }
 }

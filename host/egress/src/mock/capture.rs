@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
-use outboxd_brokers::{Outgoing, SendError};
+use outboxd_brokers::{BrokerError, Outgoing};
 use outboxd_core::one_line;
 use tracing::info;
 
@@ -89,7 +89,7 @@ impl CallEgress {
         name: &str,
         to: &str,
         message: &Outgoing,
-    ) -> Result<(), SendError> {
+    ) -> Result<(), BrokerError> {
         if let Some(protocol) = self.known_protocol(name) {
             self.for_client(name, protocol, message).check(protocol)?;
         }

@@ -28,7 +28,6 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::manifest::dead_letter_topic;
     use crate::manifest::tests::parse;
 
     #[test]
@@ -36,8 +35,11 @@ mod tests {
         let manifest = |topic: &str| format!("[retry]\ndead_letter_topic = {topic:?}");
 
         assert!(parse(&manifest("orders.dead")).is_ok());
-        assert_eq!(dead_letter_topic(&manifest("orders.dead")).as_deref(), Some("orders.dead"));
-        assert_eq!(dead_letter_topic(""), None);
+        assert_eq!(
+            parse(&manifest("orders.dead")).unwrap().dead_letter_topic.as_deref(),
+            Some("orders.dead")
+        );
+        assert_eq!(parse("").unwrap().dead_letter_topic, None);
         for topic in ["", "orders.*", "hooks/@endpoints", &"x".repeat(256)] {
             assert!(
                 parse(&manifest(topic)).unwrap_err()[0].contains("dead_letter_topic"),

@@ -6,13 +6,11 @@
 
 mod at_most_once;
 mod batch;
-mod compat;
 mod credentials;
 mod dead_letter;
 mod endpoint_options;
 mod endpoints;
 mod event_types;
-mod extras;
 mod grants;
 mod jobs;
 mod order;
@@ -25,13 +23,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_base::schedule::Schedule;
+use outboxd_core::EventTypes;
 use outboxd_core::{
     Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern,
 };
+use outboxd_egress::EndpointOptions;
 
-pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
-pub use self::extras::{ManifestExtras, SilencedWarnings};
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;
@@ -82,26 +80,36 @@ pub struct Manifest {
     pub batch: Option<BatchLimits>,
     /// The values that `wasi:config/store` returns.
     pub settings: BTreeMap<String, String>,
+    /// `retry.dead_letter_topic`.
+    pub dead_letter_topic: Option<String>,
+    pub endpoint_options: EndpointOptions,
+    /// `grants.read_secrets`: the secrets whose values the plugin may read.
+    pub read_secrets: Vec<String>,
+    /// The manifest says `ordered = false`, `order_per_topic = true`, or limits each key.
+    pub accepts_reordering: bool,
+    /// The plugin's previous name, whose waiting copies it delivers.
+    pub renamed_from: Option<String>,
+    /// `record = "full"`: attempts keep their headers, bodies and log lines.
+    pub records_in_full: bool,
+    /// `limits.pacing`. By default, it is on with automatic concurrency.
+    pub pacing: Option<bool>,
+    /// `limits.shared`: the name of a limit in outboxd.toml.
+    pub shared_limit: Option<std::sync::Arc<str>>,
+    /// `event_type` and `subscribe_types`.
+    pub event_types: Option<EventTypes>,
+    /// `retry.at_most_once`: a write that may have arrived is not repeated.
+    pub at_most_once: bool,
+    /// The key `component`, such as `builtin:webhook`.
+    pub component: Option<String>,
+    pub silenced: SilencedWarnings,
 }
 
-/// Returns the manifest key that requires the insert privilege, if there is one. `text` is the
-/// manifest's TOML, which has the keys that `manifest` lacks.
-pub fn inserting_key(manifest: &Manifest, text: &str) -> Option<&'static str> {
-    manifest
-        .inserts_by()
-        .or(ManifestExtras::of(text).dead_letter_topic.map(|_| "[retry] dead_letter_topic"))
-}
-
-impl ManifestExtras {
-    /// Returns whether calls may go to more than one origin, broker or customer endpoint. The
-    /// built-in webhook has only one if no message can change its URL's origin.
-    pub fn has_several_servers(&self, manifest: &Manifest) -> bool {
-        let url = manifest.settings.get("url").filter(|_| manifest.endpoints.is_none());
-        let server = url.and_then(|url| url.split_once("://")?.1.split('/').next());
-        let is_fixed =
-            self.is_built_in("webhook") && server.is_some_and(|server| !server.contains('{'));
-        !is_fixed && manifest.grants.has_several_servers()
-    }
+/// What `[warnings]` has turned off.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SilencedWarnings {
+    pub unhandled_failure: bool,
+    pub idempotency_key: bool,
+    pub settings: bool,
 }
 
 impl Manifest {
@@ -117,10 +125,26 @@ impl Manifest {
         Manifest::read(&Reader::parse(file, text)?, plugin_name, sandbox, default_retry)
     }
 
+    pub fn is_built_in(&self, name: &str) -> bool {
+        self.component
+            .as_ref()
+            .is_some_and(|component| component.strip_prefix("builtin:") == Some(name))
+    }
+
+    /// Returns whether calls may go to more than one origin, broker or customer endpoint. The
+    /// built-in webhook has only one if no message can change its URL's origin.
+    pub fn has_several_servers(&self) -> bool {
+        let url = self.settings.get("url").filter(|_| self.endpoints.is_none());
+        let server = url.and_then(|url| url.split_once("://")?.1.split('/').next());
+        let is_fixed =
+            self.is_built_in("webhook") && server.is_some_and(|server| !server.contains('{'));
+        !is_fixed && self.grants.has_several_servers()
+    }
+
     /// Returns which messages the plugin `name` gets, including the copies under its former name.
-    pub fn routing(&self, name: &str, extras: &ManifestExtras) -> outboxd_core::Routing {
+    pub fn routing(&self, name: &str) -> outboxd_core::Routing {
         let mut topics = self.topics.clone();
-        if let Some(former) = extras.renamed_from.as_deref().filter(|former| *former != name) {
+        if let Some(former) = self.renamed_from.as_deref().filter(|former| *former != name) {
             topics.extend(self.subscriptions.iter().map(|it| it.copies(former)));
             topics.extend(
                 self.endpoints
@@ -133,6 +157,7 @@ impl Manifest {
             topics,
             subscriptions: self.subscriptions.clone(),
             tenant: self.endpoints.as_ref().map(|policy| policy.tenant.clone()),
+            event_types: self.event_types.clone(),
         }
     }
 
@@ -164,6 +189,7 @@ impl Manifest {
             ("subscribe", !self.subscriptions.is_empty()),
             ("[schedule]", !self.schedules.is_empty()),
             ("endpoints", self.endpoints.is_some()),
+            ("[retry] dead_letter_topic", self.dead_letter_topic.is_some()),
         ];
         keys.into_iter().find(|(_, is_set)| *is_set).map(|(key, _)| key)
     }
@@ -182,12 +208,10 @@ impl Manifest {
             _ => Profile::Std,
         };
         let mut grants = grants::grants(&reader.section("grants"), sandbox);
-        // These are the keys that `Manifest` has no field for, because that released type can't
-        // grow.
-        let extras = ManifestExtras::read(reader);
+        let read_secrets = reader.section("grants").strings("read_secrets").unwrap_or_default();
         // A plugin that may read a secret may also sign with it. That needs an entry in
         // `grants.secrets`, whose list of hosts can be empty.
-        for name in &extras.read_secrets {
+        for name in &read_secrets {
             grants.secrets.entry(name.clone()).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
@@ -203,6 +227,8 @@ impl Manifest {
         let schedules = schedules::read(reader, plugin_name, topics_without_copies, &publish);
         let sources = topics_without_copies.iter().chain(subscriptions.iter().map(|it| &it.0));
         let has_one_source = matches!(Vec::from_iter(sources)[..], [TopicPattern::Exact(_)]);
+        let limits = reader.section("limits");
+        let warnings = reader.section("warnings");
         let mut manifest = Manifest {
             topics,
             subscriptions,
@@ -211,15 +237,12 @@ impl Manifest {
             schedules,
             profile,
             grants,
-            concurrency: reader
-                .section("limits")
-                .integer("concurrency", 1..=1000)
-                .map(|number| number as usize),
-            limits: read_limits(&reader.section("limits"), sandbox),
+            concurrency: limits.integer("concurrency", 1..=1000).map(|number| number as usize),
+            limits: read_limits(&limits, sandbox),
             retry: read_retry(&reader.section("retry"), default_retry),
-            order: order::order(reader, &reader.section("limits")),
-            spacing: order::per_key_interval(&reader.section("limits")),
-            rate: order::rate(&reader.section("limits")),
+            order: order::order(reader, &limits),
+            spacing: order::per_key_interval(&limits),
+            rate: order::rate(&limits),
             reuse: reader
                 .section("instances")
                 .integer("reuse", 1..=1_000_000)
@@ -227,6 +250,31 @@ impl Manifest {
             rollout: Rollout::read(&reader.section("rollout")),
             batch: None,
             settings: settings::read(reader),
+            dead_letter_topic: dead_letter::read(reader),
+            endpoint_options: endpoint_options::read(reader),
+            read_secrets,
+            accepts_reordering: reader.bool("order_per_topic") == Some(true)
+                || reader.bool("ordered") == Some(false)
+                || limits.has("per_key")
+                || limits.has("per_key_rate"),
+            renamed_from: reader.string("renamed_from").inspect(|name| {
+                if let Err(why) = crate::check_name(name) {
+                    reader.error("renamed_from", why);
+                }
+            }),
+            records_in_full: reader.word("record", &["summary", "full"]) == Some("full"),
+            pacing: limits.bool("pacing"),
+            shared_limit: limits.string("shared").map(Into::into),
+            event_types: event_types::read(reader),
+            at_most_once: reader.section("retry").bool("at_most_once") == Some(true),
+            component: reader.string("component"),
+            silenced: SilencedWarnings {
+                // A built-in plugin checks every response.
+                unhandled_failure: warnings.bool("unhandled_failure") == Some(false)
+                    || reader.has("component"),
+                idempotency_key: warnings.bool("idempotency_key") == Some(false),
+                settings: warnings.bool("settings") == Some(false),
+            },
         };
 
         // The remaining defaults and checks depend on the keys that were read above.
@@ -234,17 +282,17 @@ impl Manifest {
             manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(sandbox.deadline);
         }
         if !has_one_source {
-            order::check_several_topics(reader, &manifest, &extras);
+            order::check_several_topics(reader, &manifest);
         }
         batch::add(reader, &mut manifest);
         // `endpoints` implies a topic for the copies, a limit per endpoint, hosts and the setting
         // `url`.
         endpoints::apply_defaults(&mut manifest, reader, plugin_name, sandbox);
-        if let Some(types) = &extras.event_types {
+        if let Some(types) = &manifest.event_types {
             // The default of the setting `type` makes a built-in plugin send the event type.
             event_types::add_setting(&mut manifest.settings, reader, types);
         }
-        if extras.at_most_once {
+        if manifest.at_most_once {
             at_most_once::check(&manifest, reader);
         }
         reader.finish()?;
@@ -550,5 +598,22 @@ mod tests {
         assert!(parse_with(&sandbox, "[grants]\nhosts = [\"https://a.example.com\"]").is_ok());
         assert!(parse_with(&sandbox, "[grants]\nhosts = [\"https://*\"]").is_err());
         assert_eq!(parse_with(&sandbox, "").unwrap().limits.memory, 32 << 20);
+    }
+
+    #[test]
+    fn a_webhook_with_a_fixed_origin_has_one_server_despite_a_wildcard_grant() {
+        const WEBHOOK: &str = "component = 'builtin:webhook'\n";
+        for (component, keys, has_several) in [
+            (WEBHOOK, "settings.url = 'https://api.shop.test/{key}'", false),
+            (WEBHOOK, "settings.url = 'https://{key}.shop.test/orders'", true),
+            (WEBHOOK, "endpoints.tenant = '{key}'", true),
+            ("", "settings.url = 'https://api.shop.test/orders'", true),
+        ] {
+            let text = format!("{component}grants.hosts = ['https://*.shop.test']\n{keys}");
+
+            let manifest = parse(&text).unwrap();
+
+            assert_eq!(manifest.has_several_servers(), has_several, "{text}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::{OnDead, Order, Rate};
 
-use super::{Manifest, ManifestExtras};
+use super::Manifest;
 
 /// The highest per-key concurrency. It is bounded because the key's row lists every message in
 /// flight.
@@ -33,15 +33,15 @@ pub(super) fn rate(limits: &Reader) -> Option<Rate> {
 
 /// Order holds within a topic, so `paid` could overtake `created` if each has its own. That is
 /// harmless if each topic also has its own destination.
-pub(super) fn check_several_topics(reader: &Reader, manifest: &Manifest, extras: &ManifestExtras) {
+pub(super) fn check_several_topics(reader: &Reader, manifest: &Manifest) {
     let setting = |name: &str| manifest.settings.get(name).map(String::as_str);
     let destination = ["destination", "queue_url", "topic_arn", "url"]
         .into_iter()
         .find_map(setting)
-        .or(extras.is_built_in("broker").then_some("{topic}"))
-        .filter(|_| extras.component.is_some());
+        .or(manifest.is_built_in("broker").then_some("{topic}"))
+        .filter(|_| manifest.component.is_some());
     if matches!(manifest.order, Order::ByKey { .. })
-        && !extras.accepts_reordering
+        && !manifest.accepts_reordering
         && !destination.is_some_and(|destination| destination.contains("{topic}"))
     {
         reader.error(

@@ -25,8 +25,7 @@ pub use self::select::{Counts, Selection};
 use super::actor::Person;
 use super::bulk::{BATCH, ChangeError, Done, times};
 use super::endpoints;
-use super::event_types::PluginTypes;
-use super::filter::{Filter, IdPart, Query, Terms};
+use super::filter::{Filter, IdPart, Terms};
 use super::format::counted;
 use super::recipients::replace_events_with_copies;
 use super::stable_ids::row_id;
@@ -52,8 +51,8 @@ pub struct Request {
 /// A [`Request`] that has been validated.
 pub struct Replay {
     request: Request,
-    /// The parsed filters on the messages themselves, such as topic and time.
-    query: Query,
+    /// The parsed filters, except those on recipients.
+    query: Filter,
     /// The filters on plugin and endpoint, and whether the copies of a matching message match too.
     /// Unlike `recipient`, these only narrow the search, and never cause a new copy.
     copy_filter: RecipientSearch,
@@ -61,11 +60,6 @@ pub struct Replay {
     /// none of.
     recipient: Option<Recipient>,
     plugins: Vec<Routing>,
-    types: PluginTypes,
-    /// Selects only the copies in doubt, which are skipped otherwise.
-    in_doubt: bool,
-    /// Selects only the messages and copies whose delivery was captured.
-    captured: bool,
 }
 
 impl Replay {
@@ -80,17 +74,17 @@ impl Replay {
         let invalid = |why: &str| Err(OperationError::Invalid(why.into()));
         request.ids.sort();
         request.ids.dedup();
-        let Filter { query, recipients: mut copy_filter, in_doubt, scheduled, captured } =
+        let mut query =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
-        if scheduled {
+        let mut copy_filter = std::mem::take(&mut query.search.recipients);
+        if query.scheduled {
             return invalid("a scheduled message has not been sent yet, so it cannot be replayed");
         }
         // The copies of a fanned-out message match only if there is a filter on plugin, tenant,
-        // endpoint or capture. Otherwise, commands that were written for a released version would
-        // send more than they did. Such a filter can't be combined with a `Recipient`.
+        // endpoint or capture. Such a filter can't be combined with a `Recipient`.
         let filters_by_recipient = request.terms.names_recipient();
         let names_recipient = request.subscriber.is_some() || request.endpoint.is_some();
-        if !filters_by_recipient && (names_recipient || !captured) {
+        if !filters_by_recipient && (names_recipient || !query.captured) {
             copy_filter.copies = Copies::None;
         } else if names_recipient {
             return invalid(
@@ -133,14 +127,7 @@ impl Replay {
             );
         };
         query.search.oldest_first = true;
-        // No plugin has event types until `with_types` sets them.
-        let types = PluginTypes::new(plugins.clone(), |_| None);
-        Ok(Replay { request, query, copy_filter, recipient, plugins, types, in_doubt, captured })
-    }
-
-    /// Makes the replay respect the plugins' `event_type` and `subscribe_types`.
-    pub fn with_types(self, types: PluginTypes) -> Replay {
-        Replay { types, ..self }
+        Ok(Replay { request, query, copy_filter, recipient, plugins })
     }
 
     /// Makes the replay of a fanned-out message apply to all of its delivered copies. It has no

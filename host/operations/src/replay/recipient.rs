@@ -3,7 +3,7 @@
 //!
 //! A [`Candidate`] is a stored message that the replay considers. A [`Routing`] is the part of a
 //! plugin's manifest that decides which messages it gets, and has a `tenant` only if the plugin
-//! delivers to endpoints. [`PluginTypes`] says which header holds each plugin's event type.
+//! delivers to endpoints.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::candidate::Candidate;
 use crate::OperationError;
-use crate::event_types::PluginTypes;
 
 pub enum Recipient {
     Subscriber(Routing),
@@ -92,13 +91,13 @@ impl Recipient {
 
     /// Returns whether an endpoint's patterns still match the topic or the event type of one of its
     /// copies. For a subscriber, it is always true.
-    pub fn still_wants(&self, copy: &Candidate, types: &PluginTypes) -> bool {
+    pub fn still_wants(&self, copy: &Candidate, plugins: &[Routing]) -> bool {
         let Recipient::Endpoint(endpoint, _) = self else { return true };
         let Some(original) = copy.lineage().original() else { return false };
         let wants = |name: &str| endpoint_wants_event(&endpoint.topics, original.topic, name);
-        match types.owner(&copy.topic) {
+        match plugins.iter().find(|plugin| plugin.owns(&copy.topic)) {
             Some(plugin) => {
-                let type_or_topic = types.name_for_endpoints(plugin, original.topic, &copy.headers);
+                let type_or_topic = plugin.name_for_endpoints(original.topic, &copy.headers);
                 wants(type_or_topic.unwrap_or(original.topic))
             }
             // Without the manifest, it is unknown which header holds the event type, so try all of
@@ -108,7 +107,7 @@ impl Recipient {
     }
 
     /// The copies that the recipient would get if the message were published now.
-    pub fn copies_of(&self, message: &Candidate, types: &PluginTypes) -> Vec<NewCopy> {
+    pub fn copies_of(&self, message: &Candidate) -> Vec<NewCopy> {
         let id = message.id.to_string();
         let topic = message.topic.as_str();
         let new_copy =
@@ -122,8 +121,7 @@ impl Recipient {
             };
         match self {
             Recipient::Subscriber(plugin)
-                if plugin.subscribes_to(topic)
-                    && !types.filters_out(plugin, topic, &message.headers) =>
+                if plugin.subscribes_to(topic) && !plugin.filters_out(topic, &message.headers) =>
             {
                 vec![new_copy(
                     plugin.topic_of_copy(topic),
@@ -138,10 +136,10 @@ impl Recipient {
                 let delivers_to_endpoint = |plugin: &&Routing| {
                     let tenant =
                         plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
-                    let type_or_topic = types.name_for_endpoints(plugin, topic, &message.headers);
+                    let type_or_topic = plugin.name_for_endpoints(topic, &message.headers);
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
-                        && !types.filters_out(plugin, topic, &message.headers)
+                        && !plugin.filters_out(topic, &message.headers)
                         && type_or_topic
                             .is_some_and(|name| endpoint_wants_event(&endpoint.topics, topic, name))
                 };

@@ -31,7 +31,7 @@ use super::Replay;
 use super::candidate::Candidate;
 use super::recipient::Recipient;
 use crate::bulk::BATCH;
-use crate::filter::{Filter, IdPart, Query};
+use crate::filter::{Filter, IdPart};
 use crate::find::{self, COUNT_MAX, Scan};
 use crate::format::counted;
 use crate::recipients::LeftOut;
@@ -287,7 +287,7 @@ impl Replay {
 
     /// A filter on the state, or on messages in doubt, selects only copies that exist.
     fn makes_copies(&self) -> bool {
-        self.request.terms.values("state").is_empty() && !self.in_doubt
+        self.request.terms.values("state").is_empty() && !self.query.in_doubt
     }
 
     /// Returns whether the recipient may have no copy of a message that it is to get. A delivered
@@ -300,8 +300,9 @@ impl Replay {
             Some(recipient @ Recipient::Endpoint(..)) if may_trust && self.makes_copies() => {
                 let states = vec![State::Delivered];
                 let earlier = Search { states, time_ms: 0..time_ms.start, ..Search::default() };
-                let filter = Filter { recipients: self.copies_of(recipient), ..earlier.into() };
-                Ok(find::all_of(store, &filter, None, 1).await?.is_empty())
+                let filter =
+                    Filter::from(Search { recipients: self.copies_of(recipient), ..earlier });
+                Ok(find::all(store, &filter, None, 1).await?.is_empty())
             }
             _ => Ok(self.makes_copies()),
         }
@@ -360,8 +361,7 @@ impl Replay {
     /// The searches ignore `in_doubt`, because a copy in doubt can also be found through its
     /// original, which is not in doubt. `requeue` applies that filter.
     fn filter(&self, search: Search, recipients: RecipientSearch) -> Filter {
-        let query = Query { search, ..self.query.clone() };
-        Filter { query, recipients, scheduled: false, in_doubt: false, captured: self.captured }
+        Filter { search: Search { recipients, ..search }, in_doubt: false, ..self.query.clone() }
     }
 
     /// Finds the recipient's copies of the named messages that no longer exist.
@@ -380,9 +380,8 @@ impl Replay {
             }
         }
         for mut filter in self.filters_for_copies(recipient).filter(|_| !deleted.is_empty()) {
-            filter.query.id = None;
-            for ids in find::all_of(store, &filter, None, usize::MAX).await?.chunks(BATCH as usize)
-            {
+            filter.id = None;
+            for ids in find::all(store, &filter, None, usize::MAX).await?.chunks(BATCH as usize) {
                 for copy in Candidate::load(store, ids).await? {
                     if copy.original().is_some_and(|id| deleted.contains(&id)) {
                         self.classify(&copy, found);
@@ -413,13 +412,13 @@ impl Replay {
         match &self.recipient {
             Some(recipient) if recipient.owns_copy(message) => {
                 // An endpoint may have changed its topics since it got this copy.
-                if self.has_ids() || recipient.still_wants(message, &self.types) {
+                if self.has_ids() || recipient.still_wants(message, &self.plugins) {
                     self.requeue(message, found);
                 }
             }
             _ if message.state != State::Delivered => {}
             Some(recipient) => {
-                for copy in recipient.copies_of(message, &self.types) {
+                for copy in recipient.copies_of(message) {
                     found.plan_copy(copy, message);
                 }
             }
@@ -461,7 +460,7 @@ impl Replay {
         }
         let receives_message = |plugin: &&Routing| {
             (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
-                && !self.types.filters_out(plugin, &message.topic, &message.headers)
+                && !plugin.filters_out(&message.topic, &message.headers)
         };
         self.plugins.iter().filter(receives_message).map(|plugin| plugin.plugin.clone()).collect()
     }
@@ -481,7 +480,7 @@ impl Replay {
                 .collect();
         let search =
             Search { ids: first..=Uuid::max(), topics, oldest_first: true, ..Search::default() };
-        let filter = Filter { recipients: self.copies_of(recipient), ..search.into() };
+        let filter = Filter::from(Search { recipients: self.copies_of(recipient), ..search });
         let mut scan = Scan::new(store, &filter, None).await?;
         while !found.planned_copies.is_empty()
             && let Some(ids) = scan.next(COUNT_MAX).await?
@@ -506,7 +505,7 @@ impl Replay {
     /// Discarded messages and those in doubt are sent only if the operator asks for them. Otherwise
     /// they are counted as skipped. Other messages that don't apply are left out without a count.
     fn requeue(&self, message: &Candidate, found: &mut Findings) {
-        let fails_in_doubt_filter = self.in_doubt && !message.is_in_doubt;
+        let fails_in_doubt_filter = self.query.in_doubt && !message.is_in_doubt;
         if self.has_unwanted_event_type(message) || fails_in_doubt_filter {
             return;
         }
@@ -525,7 +524,7 @@ impl Replay {
         let is_state_requested = search.takes(message.state);
         // A message in doubt may have arrived, so it is sent only if the operator asks for it.
         let is_skipped_as_in_doubt =
-            message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id);
+            message.is_in_doubt && !self.query.in_doubt && !self.is_named_by_own_id(message.id);
         if message.is_discarded && !is_replayable {
             // A redriven message keeps its reason, so only a dead one counts as discarded.
             if message.state == State::Dead {
@@ -567,9 +566,11 @@ impl Replay {
 
     /// Returns whether the message is a copy whose event type its plugin doesn't subscribe to.
     fn has_unwanted_event_type(&self, copy: &Candidate) -> bool {
-        let Some(plugin) = self.types.owner(&copy.topic) else { return false };
+        let Some(plugin) = self.plugins.iter().find(|plugin| plugin.owns(&copy.topic)) else {
+            return false;
+        };
         let Some(original) = copy.lineage().original() else { return false };
-        self.types.filters_out(plugin, original.topic, &copy.headers)
+        plugin.filters_out(original.topic, &copy.headers)
     }
 
     /// Whether the operator has named a message by its own ID, and not by that of its event.
@@ -601,7 +602,7 @@ async fn drop_copies_in_progress(
             continue;
         }
         let states = vec![State::Pending, State::Processing, State::Held];
-        let query = Query::from(Search { states, topics, ..Search::default() });
+        let query = Filter::from(Search { states, topics, ..Search::default() });
         for ids in find::all(store, &query, None, usize::MAX).await?.chunks(BATCH as usize) {
             for original in
                 Candidate::load(store, ids).await?.iter().filter_map(Candidate::original)

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use outboxd_base::platform;
-use outboxd_core::machine::{Budget, Requested, Shortage};
+use outboxd_core::machine::{Budget, Shortage};
 use outboxd_core::safe_text;
 use outboxd_files::COMPONENT_BYTES_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -246,13 +246,10 @@ pub fn child_main() -> Option<ExitCode> {
     }
     let number = |arg: Option<OsString>| arg.and_then(|arg| arg.to_str()?.parse::<u64>().ok());
     let [memory, cpu, threads] = [(); 3].map(|()| number(args.next()));
-    // A relay of an earlier version passes no threads, if its binary was replaced while it runs.
-    let automatic = || Budget::of(platform::machine(), Requested::default()).compiler_threads;
-    let threads = threads.map_or_else(automatic, |threads| threads.max(1) as usize);
-    let compiled = match (memory, cpu) {
-        (Some(memory), Some(cpu)) => apply_limits(memory, cpu)
+    let compiled = match (memory, cpu, threads) {
+        (Some(memory), Some(cpu), Some(threads)) => apply_limits(memory, cpu)
             .map_err(|error| error.to_string().into())
-            .and_then(|()| compile_stdin(threads)),
+            .and_then(|()| compile_stdin(threads.max(1) as usize)),
         _ => Err(format!(
             "usage: {SUBCOMMAND} MEMORY_BYTES CPU_SECONDS THREADS < COMPONENT > ARTEFACT"
         )

@@ -5,7 +5,7 @@
 //!
 //! An outer error, such as a [`Halt`], ends the plugin's call. An inner one goes to the handler.
 
-use outboxd_brokers::{Dedup, Outgoing, Protocol, SendError};
+use outboxd_brokers::{BrokerError, Outgoing, Protocol};
 use outboxd_core::BATCH_COUNT_MAX;
 use outboxd_egress::KeyUse;
 
@@ -68,7 +68,7 @@ impl wit::Host for CallState {
             Protocol::Amqp => Some(wit::Protocol::Amqp),
             Protocol::Nats => Some(wit::Protocol::Nats),
             Protocol::Redis => Some(wit::Protocol::Redis),
-            // The released enum cannot grow.
+            // The contract's enum has no such case.
             Protocol::Smtp => None,
         }))
     }
@@ -114,15 +114,17 @@ fn from_wit(wit::Outgoing { destination, key, id, headers, body }: wit::Outgoing
         id: id.unwrap_or_default(),
         headers,
         body: body.map(Into::into),
-        dedup: Dedup::default(),
+        ..Outgoing::default()
     }
 }
 
-fn to_wit(error: SendError) -> wit::SendError {
+fn to_wit(error: BrokerError) -> wit::SendError {
     match error {
-        SendError::Denied(why) => wit::SendError::Denied(why),
-        SendError::Refused(why) => wit::SendError::Refused(why),
-        SendError::Unavailable(why) => wit::SendError::Unavailable(why),
-        SendError::Unknown(why) => wit::SendError::Unknown(why),
+        BrokerError::Denied(why) | BrokerError::LoginRejected(why) => wit::SendError::Denied(why),
+        BrokerError::Refused(why) => wit::SendError::Refused(why),
+        BrokerError::Unavailable(why)
+        | BrokerError::Throttled(why)
+        | BrokerError::LoginDeferred(why) => wit::SendError::Unavailable(why),
+        BrokerError::Unknown(why) | BrokerError::Busy(why) => wit::SendError::Unknown(why),
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use outboxd_base::handler::Checkpoints;
+use outboxd_base::plugins::Checkpoints;
 use outboxd_core::{CHECKPOINT_BYTES_MAX, Checkpoint};
 
 use super::halt::Halt;

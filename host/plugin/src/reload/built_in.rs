@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use outboxd_base::plugins::Evidence;
 use outboxd_brokers::Protocol::{self, Amqp, Kafka, Nats, Redis, Smtp};
 use outboxd_core::{Claim, Order, Reason, TopicPattern};
 use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{BrokerScript, Script};
 
-use crate::manifest::{Manifest, ManifestExtras};
-use crate::runtime::{Evidence, GuestCode, Sandbox};
+use crate::manifest::Manifest;
+use crate::runtime::{GuestCode, Sandbox};
 use crate::serving::Version;
 use crate::test_cases::empty_claim;
 
@@ -46,11 +47,7 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
 
 /// Returns an error if the plugin's destination keeps each key's order, but its manifest hasn't
 /// chosen whether messages get there in order.
-pub(super) fn missing_order(
-    sandbox: &Sandbox,
-    manifest: &Manifest,
-    extras: &ManifestExtras,
-) -> Option<String> {
+pub(super) fn missing_order(sandbox: &Sandbox, manifest: &Manifest) -> Option<String> {
     let setting = |name: &str| manifest.settings.get(name);
     let is_kafka = setting("broker").and_then(|name| sandbox.protocol_of(name)) == Some(Kafka)
         && setting("key").is_none_or(|key| !key.is_empty());
@@ -59,8 +56,8 @@ pub(super) fn missing_order(
         .or(setting("topic_arn"))
         .is_some_and(|to| to.ends_with(".fifo") || (to.ends_with("{topic}") && has_fifo_topic));
     let keeps_order =
-        (extras.is_built_in("broker") && is_kafka) || (extras.is_built_in("aws") && is_fifo);
-    let has_chosen = manifest.order != Order::None || extras.accepts_reordering;
+        (manifest.is_built_in("broker") && is_kafka) || (manifest.is_built_in("aws") && is_fifo);
+    let has_chosen = manifest.order != Order::None || manifest.accepts_reordering;
     (keeps_order && !has_chosen).then(|| {
         "Kafka and FIFO queues keep a key's messages in the order that they arrive; set ordered = true, or ordered = false \
          if order doesn't matter".into()
@@ -105,7 +102,7 @@ async fn configuration_error(
         // This gateway sends to mock targets instead of the network.
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
         let verdict =
-            code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
+            code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict();
         // Only a retry that the plugin asks for although no target has failed points to the
         // configuration. It is a *denial* if the host refused a request that no grant allows.
         let Evidence::UnexplainedRetry(reason) = verdict.evidence else { return Ok(None) };

@@ -209,12 +209,7 @@ impl Loader {
                     .last_good(dir, name)
                     .is_some_and(|content| content.source_file.is_some()),
             };
-            scan_folder(
-                dir,
-                &known,
-                (&validator.rules, &validator.sandbox.secrets),
-                ran_from_source,
-            )
+            scan_folder(dir, &known, &validator.rules, ran_from_source)
         });
         scan.await?
     }
@@ -230,7 +225,8 @@ impl Loader {
         // Update the subscribers before any plugin is activated. Otherwise a subscriber that loads
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
-        folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
+        folder.unused_overrides =
+            UnusedOverrides::of(&scan, &self.validator.sandbox.plugin_settings);
         let settings_of_valid_manifests = scan
             .manifests
             .iter()
@@ -284,9 +280,9 @@ impl Loader {
         folder: &Folder,
         plugins: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
     ) {
-        let secrets = &self.validator.sandbox.secrets;
+        let plugin_settings = &self.validator.sandbox.plugin_settings;
         let suspects = plugins.into_iter().map(|(name, settings)| {
-            (name.into(), folder.unused_overrides.lost_by(name, settings, secrets))
+            (name.into(), folder.unused_overrides.lost_by(name, settings, plugin_settings))
         });
         self.registry.override_guard.send_modify(|guard| guard.update_suspects(suspects.collect()));
     }
@@ -301,7 +297,7 @@ impl Loader {
         let has_files = !scan.found.is_empty() || !scan.manifests_without_code.is_empty();
         self.folder_problem.set(if has_files { mistakes.first().cloned() } else { None });
         // An unknown override is only logged, since it may be for another relay.
-        mistakes.extend(unknown_override_warnings(scan, &self.validator.sandbox.secrets));
+        mistakes.extend(unknown_override_warnings(scan, &self.validator.sandbox.plugin_settings));
         mistakes.difference(&folder.logged_mistakes).for_each(|mistake| warn!("{mistake}"));
         folder.logged_mistakes = mistakes;
 

@@ -16,11 +16,12 @@ use std::path::{Path, PathBuf};
 use outboxd_base::input;
 use outboxd_base::toml_reader::{nearest, plain_table};
 use outboxd_core::{OnDead, Order, RetryPolicy, Subscription, TopicPattern, one_line};
-use outboxd_egress::secrets::Secrets;
+use outboxd_egress::PluginSettings;
 use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, valid_name};
+use std::sync::Arc;
 use toml::{Table, Value};
 
-use crate::manifest::{Ceiling, Manifest, ManifestExtras};
+use crate::manifest::{Ceiling, Manifest};
 use crate::serving::Declaration;
 
 /// A manifest's errors are truncated to this length. Characters.
@@ -32,6 +33,7 @@ pub struct ManifestRules {
     /// `[sandbox]` in outboxd.toml: the allowlist and limits that no manifest can exceed.
     pub ceiling: Ceiling,
     pub default_retry: RetryPolicy,
+    pub settings: Arc<PluginSettings>,
 }
 
 /// A `NAME.toml` in the plugin folder.
@@ -79,14 +81,10 @@ impl ManifestFile {
 }
 
 impl ManifestRules {
-    /// Parses the manifest of the plugin `name`. The error has all of its mistakes on one line.
+    /// Parses the manifest of the plugin `name`, with its overrides. The error has all of its
+    /// mistakes on one line.
     pub fn parse(&self, name: &str, text: &str) -> Result<Manifest, String> {
-        self.parse_for(name, text, &Secrets::default())
-    }
-
-    /// Like [`Self::parse`], but applies the plugin's overrides, which are stored in `secrets`.
-    pub fn parse_for(&self, name: &str, text: &str, secrets: &Secrets) -> Result<Manifest, String> {
-        self.parse_with(&format!("{name}.toml"), name, text, secrets).map_err(|errors| {
+        self.parse_with(&format!("{name}.toml"), name, text).map_err(|errors| {
             let all: Vec<_> = errors.iter().map(ToString::to_string).collect();
             one_line(&all.join("; "), ERRORS_CHARS_MAX)
         })
@@ -95,11 +93,6 @@ impl ManifestRules {
     /// Reads a manifest. Returns `None` if the file is not named like one, or was removed since the
     /// folder was listed.
     pub fn read(&self, path: &Path) -> Option<ManifestFile> {
-        self.read_for(path, &Secrets::default())
-    }
-
-    /// Like [`Self::read`], but applies the plugin's overrides, which are stored in `secrets`.
-    pub fn read_for(&self, path: &Path, secrets: &Secrets) -> Option<ManifestFile> {
         let file = path.file_name()?.to_string_lossy();
         let stem = file
             .strip_suffix(".toml")
@@ -114,7 +107,7 @@ impl ManifestRules {
                 } else if let Err(why) = check_name(stem) {
                     Err(invalid(why))
                 } else {
-                    self.parse_for(stem, &text, secrets).map_err(Flaw::Invalid)
+                    self.parse(stem, &text).map_err(Flaw::Invalid)
                 };
                 (text, manifest)
             }
@@ -127,7 +120,7 @@ impl ManifestRules {
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declaration = match &manifest {
-            Ok(manifest) => Declaration::of(stem, manifest, ManifestExtras::of(&text)),
+            Ok(manifest) => Declaration::of(stem, manifest),
             // The name may be invalid too, so use the closest one that a plugin may have.
             Err(_) => guess_declaration(valid_name(stem), &text),
         };

@@ -4,23 +4,20 @@
 use std::time::Duration;
 
 use outboxd_base::toml_reader::{ConfigError, plain_table};
-use outboxd_egress::secrets::Secrets;
 use toml::{Table, Value};
 
 use super::manifests::ManifestRules;
 use crate::manifest::{Ceiling, Manifest};
 
 impl ManifestRules {
-    /// Parses the manifest of the plugin `name`, and applies its overrides, which `secrets`
-    /// carries. Errors cite `file`.
+    /// Parses the manifest of the plugin `name`, and applies its overrides. Errors cite `file`.
     pub fn parse_with(
         &self,
         file: &str,
         name: &str,
         text: &str,
-        secrets: &Secrets,
     ) -> Result<Manifest, Vec<ConfigError>> {
-        let settings = secrets.plugin_settings();
+        let settings = &self.settings;
         let parse = |file: &str, text: &str| {
             Manifest::parse(file, text, name, &self.ceiling, &self.default_retry)
         };
@@ -102,10 +99,10 @@ mod tests {
     const LAPTOP: &str = "grants.hosts = ['http://127.0.0.1:9000']\nsettings = { url = 'http://127.0.0.1:9000', method = 'PUT' }";
 
     fn parse(text: &str, overrides: &str) -> Result<Manifest, String> {
-        let secrets =
-            Secrets::default().with_overrides([("shop".into(), overrides.into())].into(), vec![]);
-        ManifestRules::default()
-            .parse_with("shop.toml", "shop", text, &secrets)
+        let overrides = [("shop".into(), overrides.into())].into();
+        let settings = outboxd_egress::PluginSettings { overrides, ..Default::default() }.into();
+        ManifestRules { settings, ..ManifestRules::default() }
+            .parse_with("shop.toml", "shop", text)
             .map_err(|errors| errors[0].to_string())
     }
 

@@ -8,7 +8,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use outboxd_core::one_line;
-use outboxd_egress::secrets::Secrets;
 use outboxd_files::{
     Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name,
     read_plugin,
@@ -133,7 +132,7 @@ impl Scan {
 pub(crate) fn scan_folder(
     dir: &Path,
     known: &BTreeMap<String, KnownFiles>,
-    (rules, secrets): (&ManifestRules, &Secrets),
+    rules: &ManifestRules,
     ran_from_source: impl Fn(&str) -> bool,
 ) -> io::Result<Scan> {
     let mut scan = Scan::default();
@@ -151,7 +150,7 @@ pub(crate) fn scan_folder(
             scan.disabled.insert(name.into(), identity);
         }
         // This is `None` unless the file is a manifest. `secrets` holds the plugin's overrides.
-        let manifest = rules.read_for(&path, secrets);
+        let manifest = rules.read(&path);
         let is_source_without_handler = is_ignored_source(&path);
         if is_source_without_handler && !plugin_name(&file_name).is_some_and(&ran_from_source) {
             scan.ignored_sources.insert(file_name);

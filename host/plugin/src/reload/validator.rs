@@ -20,7 +20,7 @@ use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
 use crate::imports::settings::setting_types;
-use crate::manifest::{Manifest, ManifestExtras, Profile, inserting_key};
+use crate::manifest::{Manifest, Profile};
 use crate::order_check::OrderCheck;
 use crate::rejection::Rejection;
 use crate::runtime::threads::while_loading;
@@ -82,11 +82,7 @@ impl Validator {
     }
 
     pub(super) fn manifest(&self, name: &str, content: &Content) -> Result<Manifest, String> {
-        self.rules.parse_for(
-            name,
-            content.manifest.as_deref().unwrap_or_default(),
-            &self.sandbox.secrets,
-        )
+        self.rules.parse(name, content.manifest.as_deref().unwrap_or_default())
     }
 
     /// Returns a version that is ready to be called.
@@ -203,9 +199,8 @@ impl Validator {
         &self,
         VersionFiles { name, content, manifest, .. }: &VersionFiles,
     ) -> Result<(), Rejection> {
-        let text = content.manifest.as_deref().unwrap_or_default();
         // Some keys of a manifest, such as `subscribe`, make the relay insert messages.
-        if let Some(key) = inserting_key(manifest, text)
+        if let Some(key) = manifest.inserts_by()
             && let Some(missing_insert) = &self.missing_insert
             && let Some(statement) = missing_insert().await
         {
@@ -293,14 +288,14 @@ async fn instantiate(
         manifest.profile = Profile::Std;
     }
     let text = content.manifest.as_deref().unwrap_or_default();
-    let extras = ManifestExtras::of(text);
+
     let mut code =
         GuestCode::link(sandbox, component, &interpreted_code, name, &content.digest, &manifest)?;
-    apply_extras(&mut code, sandbox, name, &manifest, &extras, text)?;
+    apply_manifest(&mut code, sandbox, name, &manifest, text)?;
     // A built-in plugin's first request never changes, so it keeps the message's ID.
     if content.is_built_in {
         code.setup.key_rule = KeyRule::StepKeyFirst;
-        code.setup.shows_replay = extras.is_built_in("aws");
+        code.setup.shows_replay = manifest.is_built_in("aws");
     }
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
@@ -309,7 +304,7 @@ async fn instantiate(
     // failures aren't taken for a bad deploy. Its ID covers the overrides from outboxd.toml,
     // because with other ones the version may send elsewhere.
     let proof = Proof::of(name, &content.digest, own_overrides.map_or("", String::as_str));
-    let mut version = Version::new(name, manifest, extras, code, proof);
+    let mut version = Version::new(name, manifest, code, proof);
     if own_overrides.is_some() {
         // Test cases run without the overrides.
         version.manifest_without_overrides =
@@ -318,26 +313,25 @@ async fn instantiate(
     Ok(Arc::new(version))
 }
 
-/// Sets up the calls according to `extras` and `text`, the manifest's TOML. They have the keys that
-/// the released type [`Manifest`] lacks. Fails if the relay can't allow what they ask for.
-fn apply_extras(
+/// Sets up the calls according to the manifest, whose TOML is `text`. Fails if the relay can't
+/// allow what it asks for.
+fn apply_manifest(
     code: &mut GuestCode,
     sandbox: &Sandbox,
     name: &str,
     manifest: &Manifest,
-    extras: &ManifestExtras,
     text: &str,
 ) -> Result<(), String> {
     if manifest.endpoints.is_some() {
-        let mut options = extras.endpoint_options.clone();
+        let mut options = manifest.endpoint_options.clone();
         // Without `[grants.endpoints]`, only `builtin:webhook` may have any.
         options.private_networks.get_or_insert_with(|| manifest.grants.private_networks.clone());
         code.setup.gateway = code.setup.gateway.with_endpoints(options);
     }
-    if extras.records_in_full {
+    if manifest.records_in_full {
         code.setup.gateway = code.setup.gateway.with_full_records();
     }
-    if extras.at_most_once {
+    if manifest.at_most_once {
         let resends = |broker: &&String| {
             sandbox.protocol_of(broker).is_some_and(|protocol| protocol != Protocol::Smtp)
         };
@@ -351,20 +345,20 @@ fn apply_extras(
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
     }
-    let mut mistakes = Vec::from_iter(built_in::missing_order(sandbox, manifest, extras));
-    if !extras.silenced.settings && !sandbox.plugin_settings.skips_overrides(name) {
+    let mut mistakes = Vec::from_iter(built_in::missing_order(sandbox, manifest));
+    if !manifest.silenced.settings && !sandbox.plugin_settings.skips_overrides(name) {
         mistakes.extend(manifest.mistakes_in_settings());
     }
     if !mistakes.is_empty() {
         return Err(format!("{name}.toml: {}", mistakes.join("; ")));
     }
-    if !extras.accepts_reordering {
+    if !manifest.accepts_reordering {
         code.setup.order_check =
             Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }
-    code.setup.silenced = extras.silenced;
+    code.setup.silenced = manifest.silenced;
     code.setup.setting_types = Arc::new(setting_types(text));
-    code.setup.secrets.readable = extras.read_secrets.clone().into();
+    code.setup.secrets.readable = manifest.read_secrets.clone().into();
     if let Some(secret) = code
         .setup
         .secrets

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use outboxd_base::toml_reader::{nearest, plain_table};
-use outboxd_egress::secrets::Secrets;
+use outboxd_egress::PluginSettings;
 use outboxd_files::{imported_by, is_source, sources_beside};
 
 use super::manifests::Flaw;
@@ -109,12 +109,11 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
 /// intended plugin runs with another environment's settings.
 pub(super) fn unknown_override_warnings<'a>(
     scan: &'a Scan,
-    secrets: &'a Secrets,
+    plugin_settings: &'a PluginSettings,
 ) -> impl Iterator<Item = String> {
     let names = scan.names();
     // An incomplete scan may have missed the plugin.
-    let unused = secrets
-        .plugin_settings()
+    let unused = plugin_settings
         .overrides
         .keys()
         .filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
@@ -129,13 +128,10 @@ pub(super) fn unknown_override_warnings<'a>(
 pub(super) struct UnusedOverrides(Vec<(String, Vec<String>)>);
 
 impl UnusedOverrides {
-    pub(super) fn of(scan: &Scan, secrets: &Secrets) -> UnusedOverrides {
+    pub(super) fn of(scan: &Scan, plugin_settings: &PluginSettings) -> UnusedOverrides {
         let names = scan.names();
-        let unused = secrets
-            .plugin_settings()
-            .overrides
-            .iter()
-            .filter(|(name, _)| !names.contains(name.as_str()));
+        let unused =
+            plugin_settings.overrides.iter().filter(|(name, _)| !names.contains(name.as_str()));
         let setting_names = |text: &str| {
             Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect())
         };
@@ -153,9 +149,9 @@ impl UnusedOverrides {
         &self,
         plugin: &str,
         settings: &BTreeMap<String, String>,
-        secrets: &Secrets,
+        plugin_settings: &PluginSettings,
     ) -> Option<String> {
-        if secrets.plugin_settings().overrides.contains_key(plugin) {
+        if plugin_settings.overrides.contains_key(plugin) {
             return None;
         }
         let (name, _) = self.0.iter().find(|(_, keys)| {
@@ -203,9 +199,8 @@ mod tests {
         let found = || {
             let known_files = Default::default();
             let rules = Default::default();
-            let secrets = Secrets::default();
             let ran_from_source = |_: &str| false;
-            let scan = scan_folder(dir.path(), &known_files, (&rules, &secrets), ran_from_source);
+            let scan = scan_folder(dir.path(), &known_files, &rules, ran_from_source);
             missing_file_warnings(dir.path(), &scan.expect("readable"))
         };
         let path = |name: &str| format!("{:?}", dir.path().join(name));

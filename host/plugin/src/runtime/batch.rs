@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 use outboxd_base::plugins::CallControl;
+use outboxd_base::plugins::CallResult;
 use outboxd_core::{Blame, Claim, Clues, Outcome};
 use outboxd_egress::Gateway;
 use wasmtime::component::ComponentExportIndex;
@@ -65,7 +66,9 @@ impl BatchReport {
     pub(super) fn into_single(mut self) -> Report {
         match self.per_message.pop() {
             Some(MessageReport { verdict, unredacted, clues }) => {
-                Report { verdict, unredacted, clues, ..self.call }
+                let Verdict { outcome, evidence } = verdict;
+                let result = CallResult { outcome, evidence, clues, ..self.call.result };
+                Report { result, unredacted, ..self.call }
             }
             None => self.call,
         }
@@ -76,9 +79,9 @@ impl MessageReport {
     /// Gives a message the verdict of the call as a whole.
     fn from_call(call: &Report) -> MessageReport {
         MessageReport {
-            verdict: call.verdict.clone(),
+            verdict: call.verdict(),
             unredacted: call.unredacted.clone(),
-            clues: call.clues.clone(),
+            clues: call.result.clues.clone(),
         }
     }
 }
@@ -235,7 +238,7 @@ async fn run_batch_handler(
         }
         None => {
             let may_be_caused_by_one_message =
-                matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
+                matches!(call.result.outcome, Outcome::Fault { blame: Blame::Message, .. });
             (
                 claims.iter().map(|_| MessageReport::from_call(&call)).collect(),
                 may_be_caused_by_one_message,
@@ -246,7 +249,7 @@ async fn run_batch_handler(
     let may_reuse = has_returned
         && kind == CallKind::Delivery
         && !host_refused_something
-        && !call.paced.is_held_back();
+        && !call.result.paced.is_held_back();
     if may_reuse {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {

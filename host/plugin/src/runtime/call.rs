@@ -14,10 +14,10 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use outboxd_base::call_memory::OutOfMemory;
 use outboxd_base::plugins::CallControl;
-use outboxd_base::plugins::pacing::Paced;
-use outboxd_core::failure::Contacts;
+use outboxd_base::plugins::CallResult;
+use outboxd_base::plugins::Evidence;
 use outboxd_core::header_keys::HeaderKeys;
-use outboxd_core::{Claim, Draft, Outcome, Target};
+use outboxd_core::{Claim, Draft, Outcome};
 use outboxd_egress::{Gateway, SentKeys, Transcripts};
 use wasmtime::Store;
 use wasmtime::component::Instance as WasmInstance;
@@ -33,49 +33,34 @@ use super::instance::Instance;
 use super::limiter::describe_shortage;
 use super::sandbox::Sandbox;
 use super::threads::panic_text;
-use super::verdict::{CallEnd, Evidence, Observations, Verdict, is_exception, judge};
+use super::verdict::{CallEnd, Observations, Verdict, is_exception, judge};
 use crate::compile::error_chain;
 
-/// The verdict on one call, and the details for the message's history and the metrics.
+/// The result of one call, with the details that stay in the plugin host.
 pub(crate) struct Report {
-    pub(crate) verdict: Verdict,
+    /// It still lacks what the version adds: its digest, follow-ups, transcript and blame.
+    pub(crate) result: CallResult,
     /// The outcome before redaction. Test cases compare with it; it must never be shown.
     pub(crate) unredacted: Outcome,
-    pub(crate) http_status: Option<u16>,
-    pub(crate) response_excerpt: Option<String>,
-    /// Details of a failure for the message's history.
-    pub(crate) clues: Option<Box<outboxd_core::Clues>>,
     pub(crate) transcripts: Transcripts,
-    /// The log to store with the attempt: its last lines, or `success_log` after a success.
-    pub(crate) log: Option<String>,
     /// The log that is stored with a success. It has the SDK's warnings, and the last lines if the
     /// plugin's attempts are recorded in full.
     pub(crate) success_log: Option<String>,
-    pub(crate) pause_key: Option<Duration>,
-    /// What the call shows about the health of its target.
-    pub(crate) target: Target,
-    /// The dependencies that the call used.
-    pub(crate) contacts: Contacts,
-    /// What pacing did to the call, such as holding it back.
-    pub(crate) paced: Paced,
-    /// The call may have changed something outside the relay.
-    pub(crate) had_effects: bool,
-    /// Set if the plugin delivers at most once, and something that it sent may have reached the
-    /// target. The message must then not be retried. The string explains why.
-    pub(crate) doubt: Option<String>,
-    pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
     pub(crate) published: Vec<Draft>,
     /// The last checkpoint that the call has read or saved.
     pub(crate) saved: Option<Vec<u8>>,
     /// The idempotency keys that the call sent.
     pub(crate) keys: SentKeys,
-    pub(crate) header_keys: HeaderKeys,
     pub(crate) cpu: Duration,
     /// The most memory that the call held. Bytes.
     pub(crate) memory: usize,
-    pub(crate) memory_wait: Duration,
-    pub(crate) made_room: bool,
+}
+
+impl Report {
+    pub(crate) fn verdict(&self) -> Verdict {
+        Verdict { outcome: self.result.outcome.clone(), evidence: self.result.evidence }
+    }
 }
 
 impl GuestCode {
@@ -200,7 +185,7 @@ async fn run_handler(
     // refused it anything.
     if has_returned
         && kind == CallKind::Delivery
-        && !report.paced.is_held_back()
+        && !report.result.paced.is_held_back()
         && instance.store.data().call.egress.refusal().is_none()
     {
         code.idle.put_back(sandbox, setup.reuse, instance);
@@ -269,7 +254,7 @@ async fn run_without_message<T>(
     };
     let report = build_report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
-    let (_, error, _) = report.verdict.outcome.parts();
+    let (_, error, _) = report.result.outcome.parts();
     output.ok_or_else(|| error.unwrap_or_default().to_owned())
 }
 
@@ -365,17 +350,16 @@ pub(super) fn build_report(
     };
     // A batch call that has returned counts as a success, even if some of its messages failed.
     let may_have_failed = !has_succeeded || call.batch.is_some();
-    Report {
-        published: if has_succeeded { drafts } else { Vec::new() },
-        saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
-        clues: call.egress.clues(&verdict.outcome),
-        log: if may_have_failed { state.output.last_lines() } else { success_log.clone() },
-        success_log,
-        transcripts: call.egress.take_transcripts(!has_succeeded),
-        verdict,
-        unredacted,
+    let clues = call.egress.clues(&verdict.outcome);
+    let transcripts = call.egress.take_transcripts(!has_succeeded);
+    let result = CallResult {
+        clues,
         http_status,
         response_excerpt,
+        header_keys,
+        evidence: verdict.evidence,
+        has_checkpoint: checkpoint.last.is_some(),
+        log: if may_have_failed { state.output.last_lines() } else { success_log.clone() },
         pause_key: call.context.pause_key,
         target: call.egress.target(),
         contacts: call.egress.take_contacts(),
@@ -383,12 +367,20 @@ pub(super) fn build_report(
         had_effects: observed.had_effects,
         doubt: call.egress.close_writes(),
         retry_after: call.egress.retry_after(),
-        keys,
-        header_keys,
-        cpu: bounds.cpu.spent(),
-        memory: state.limiter.memory_high_water(),
         memory_wait: bounds.memory.waited(),
         made_room: matches!(bounds.memory.error(), Some(OutOfMemory::MadeRoom { .. })),
+        ..CallResult::new(verdict.outcome)
+    };
+    Report {
+        result,
+        unredacted,
+        transcripts,
+        success_log,
+        published: if has_succeeded { drafts } else { Vec::new() },
+        saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
+        keys,
+        cpu: bounds.cpu.spent(),
+        memory: state.limiter.memory_high_water(),
     }
 }
 

@@ -15,8 +15,8 @@ use std::time::Instant;
 
 use outboxd_base::call_memory::{CallMemory, MemoryUser, OpenCall, SharedMemory};
 use outboxd_base::endpoints::Recipient;
-use outboxd_base::handler::Checkpoints;
 use outboxd_base::plugins::CallControl;
+use outboxd_base::plugins::Checkpoints;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::header_keys::HeaderKeys;

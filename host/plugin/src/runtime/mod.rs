@@ -37,4 +37,4 @@ pub(crate) use guest_code::GuestCode;
 pub(crate) use reuse::Reuse;
 pub(crate) use sandbox::Sandbox;
 pub use sandbox::SandboxOptions;
-pub(crate) use verdict::{CallEnd, Evidence, Observations, Verdict, judge};
+pub(crate) use verdict::{CallEnd, Observations, Verdict, judge};

@@ -38,6 +38,7 @@ pub struct SandboxOptions {
     /// The number of calls that may run at once. Default 64.
     pub slots: usize,
     pub secrets: Secrets,
+    pub plugin_settings: Arc<PluginSettings>,
     pub credentials: Credentials,
     pub brokers: Brokers,
     /// The addresses that no grant can allow: those of the relay's own listeners and the database.
@@ -64,6 +65,7 @@ impl Default for SandboxOptions {
             pooling: Pooling::Auto,
             slots: 64,
             secrets: Secrets::default(),
+            plugin_settings: Arc::default(),
             credentials: Credentials::default(),
             brokers: Brokers::default(),
             refused_addresses: vec![],
@@ -162,7 +164,7 @@ impl Sandbox {
             shortages: AtomicU64::new(0),
             total_limit: TotalLimit::new(options.memory_total_max.unwrap_or(u64::MAX >> 1)),
             payload_bytes_max: options.payload_bytes_max,
-            plugin_settings: options.secrets.plugin_settings().clone(),
+            plugin_settings: options.plugin_settings,
             secrets: options.secrets,
             credentials: options.credentials,
             brokers: options.brokers,
@@ -255,5 +257,6 @@ impl Sandbox {
             pools,
             brokers,
         )
+        .with_plugin_settings(self.plugin_settings.clone())
     }
 }

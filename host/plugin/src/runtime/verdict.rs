@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use outboxd_base::plugins::Evidence;
 use outboxd_core::{Blame, ERROR_BYTES_MAX, Outcome, Reason, safe_text};
 use wasmtime::{PoolConcurrencyLimitError, Trap, WasmBacktrace, WasmtimeBug};
 use wasmtime_wasi::I32Exit;
@@ -61,20 +62,6 @@ pub(crate) struct Observations {
     pub(crate) stderr_tail: String,
     /// The time that the call was allowed to take.
     pub(crate) time_limit: Duration,
-}
-
-/// What a call shows about the health of its plugin version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
-    Success,
-    /// The plugin itself failed.
-    Fault,
-    /// The plugin asked for a retry although no target had failed. That suggests a wrong setting, a
-    /// missing secret or a missing grant. On a version that has never succeeded, this may count as
-    /// a fault with this reason.
-    UnexplainedRetry(Reason),
-    /// The target, the host or the relay may be at fault.
-    None,
 }
 
 /// An outcome with its evidence. If the evidence is a fault, the version's health decides the

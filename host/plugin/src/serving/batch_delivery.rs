@@ -19,20 +19,20 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::counter;
+use outboxd_base::plugins::Evidence;
 use outboxd_base::plugins::pacing::Paced;
-use outboxd_base::plugins::{BatchBackoff, CallControl, CallResult, Handled};
-use outboxd_core::failure::Past;
+use outboxd_base::plugins::{BatchBackoff, CallControl, CallResult};
+use outboxd_core::failure::Previous;
 use outboxd_core::{BatchLimits, Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::attempt_result::AttemptResult;
 use super::version::Version;
+use crate::runtime::Sandbox;
 use crate::runtime::batch::{BatchReport, MessageReport};
 use crate::runtime::call::Report;
 use crate::runtime::verdict::interrupted;
-use crate::runtime::{Evidence, Sandbox};
 
 /// If a call starts later than this after its batch was opened, the database is first asked which
 /// of its messages were cancelled in the meantime.
@@ -42,9 +42,9 @@ const UNCHECKED_WAIT_MAX: Duration = Duration::from_millis(200);
 pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
     /// What is known from its earlier attempts.
-    pub(super) past: Past,
+    pub(super) previous: Previous,
     pub(super) control: CallControl,
-    pub(super) respond: oneshot::Sender<AttemptResult>,
+    pub(super) respond: oneshot::Sender<CallResult>,
     /// Lets the relay count the results of this batch that it has not yet received.
     pub(super) returning: TaskTrackerToken,
     pub(super) backoff: Arc<OnceLock<BatchBackoff>>,
@@ -92,7 +92,7 @@ async fn release_cancelled(members: &mut Vec<Member>) {
         outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
     for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
         let error = "it was cancelled while its batch waited".into();
-        member.respond(AttemptResult::without_call(Outcome::Fault {
+        member.respond(CallResult::without_call(Outcome::Fault {
             reason: Reason::Interrupted,
             error,
             blame: Blame::Host,
@@ -118,7 +118,7 @@ impl Delivery<'_> {
     /// is kept for a further call or for [`Self::finish`].
     async fn call_plugin(&mut self, mut part: Vec<Member>) {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
-            stopped.respond(AttemptResult::without_call(interrupted().outcome));
+            stopped.respond(CallResult::without_call(interrupted().outcome));
         }
         // The relay starts single messages, but its limits count calls. So each batch call needs a
         // permit from the relay's gate.
@@ -127,7 +127,7 @@ impl Delivery<'_> {
             Some(gate) => match gate.enter(part.len()).await {
                 Ok(permit) => Some(permit),
                 Err(outcome) => {
-                    return self.postpone(part, || AttemptResult::without_call(outcome.clone()));
+                    return self.postpone(part, || CallResult::without_call(outcome.clone()));
                 }
             },
             None => None,
@@ -136,14 +136,14 @@ impl Delivery<'_> {
             return;
         };
         match batch_result {
-            Ok(report) if report.call.paced.is_held_back() => {
-                self.postpone(part, || AttemptResult::held_back(report.call.paced));
+            Ok(report) if report.call.result.paced.is_held_back() => {
+                self.postpone(part, || CallResult::held_back(report.call.result.paced));
             }
             Ok(report) => self.apply_report(part, report),
             Err(error) => {
                 tracing::error!("a batch of {} messages: {error}", part.len());
                 for member in part {
-                    member.respond(AttemptResult::host_failure(error.clone()));
+                    member.respond(CallResult::host_failure(error.clone()));
                 }
             }
         }
@@ -159,8 +159,9 @@ impl Delivery<'_> {
         // `PartlyThrottled` means that the target stored some messages of one request, and
         // throttled the others. A success shows that the handler has told the two apart. So the
         // messages that failed were not stored, and count as simply throttled.
-        if call_report.paced == Paced::PartlyThrottled && per_message.iter().any(is_success) {
-            call_report.paced = Paced::Throttled;
+        if call_report.result.paced == Paced::PartlyThrottled && per_message.iter().any(is_success)
+        {
+            call_report.result.paced = Paced::Throttled;
         }
         let version = self.version;
         let call_report = Arc::new(call_report);
@@ -184,7 +185,7 @@ impl Delivery<'_> {
             member.record_and_respond(version, message_report, &call_report, call_size);
         }
 
-        let was_told_to_slow_down = call_report.paced != Paced::No;
+        let was_told_to_slow_down = call_report.result.paced != Paced::No;
         let can_repeat_now = is_repeatable && !was_told_to_slow_down;
         if !needs_split {
             if can_repeat_now && is_retried_as_a_whole(&failed, &call_report, call_size) {
@@ -214,9 +215,9 @@ impl Delivery<'_> {
     ) {
         // If the handler has returned, and neither the target nor the plugin has failed, then the
         // message itself was refused. Its result doesn't depend on how the search ends.
-        let has_returned = call_report.verdict.outcome == Outcome::Success;
+        let has_returned = call_report.result.outcome == Outcome::Success;
         if has_returned
-            && call_report.target != Target::Failed
+            && call_report.result.target != Target::Failed
             && message_report.verdict.evidence == Evidence::None
         {
             return member.record_and_respond(self.version, message_report, &call_report, 1);
@@ -225,7 +226,7 @@ impl Delivery<'_> {
         // search.
         let is_exception =
             matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. });
-        if call_report.had_effects || !is_exception {
+        if call_report.result.had_effects || !is_exception {
             self.bisection.failed_alone();
         }
         self.lone_failures.push((member, message_report, call_report));
@@ -234,12 +235,10 @@ impl Delivery<'_> {
     /// Releases messages that have to wait for a limit. If the batch was already split, their next
     /// batch is limited to the size of this part. Otherwise they would be collected into the same
     /// batch again, and the search would never end.
-    fn postpone(&self, part: Vec<Member>, released: impl Fn() -> AttemptResult) {
+    fn postpone(&self, part: Vec<Member>, released: impl Fn() -> CallResult) {
         let batch_max = self.has_split.then(|| part.len().next_power_of_two());
         for member in part {
-            let mut attempt_result = released();
-            attempt_result.result.batch_max = batch_max;
-            member.respond(attempt_result);
+            member.respond(CallResult { batch_max, ..released() });
         }
     }
 
@@ -321,15 +320,18 @@ impl Delivery<'_> {
             // If the call had effects, this message may have been sent, which uses an attempt. But
             // only a call with a single message may use the final attempt. A fault that is blamed
             // on the plugin uses none.
-            let uses_attempt =
-                last_call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
+            let uses_attempt = last_call.result.had_effects
+                && !version.manifest.retry.is_final(member.claim.attempt);
             let blame = if uses_attempt { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
-            let handled =
-                Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
-            let result = CallResult { contacts: last_call.contacts.clone(), ..handled.into() };
-            // Use the evidence of the last failure, or a canary would count this as a good call.
-            member.respond(AttemptResult { result, evidence: last_verdict.evidence });
+            member.respond(CallResult {
+                digest: Some(version.digest().clone()),
+                contacts: last_call.result.contacts.clone(),
+                // Use the evidence of the last failure, or a canary would count this as a good
+                // call.
+                evidence: last_verdict.evidence,
+                ..CallResult::new(outcome)
+            });
         }
     }
 }
@@ -349,13 +351,10 @@ fn retry_smaller(
         if index > 0 {
             message_report.verdict.evidence = Evidence::None;
         }
-        let batch_max = (call_report.paced != Paced::Throttled)
+        let batch_max = (call_report.result.paced != Paced::Throttled)
             .then(|| BatchLimits::after_failure_of(call_size));
-        let result = CallResult {
-            batch_max,
-            ..member.record_verdict(version, message_report, call_report, call_size)
-        };
-        member.respond(AttemptResult { result, evidence });
+        let result = member.record_verdict(version, message_report, call_report, call_size);
+        member.respond(CallResult { batch_max, evidence, ..result });
     }
 }
 
@@ -369,7 +368,7 @@ fn is_retried_as_a_whole(
     let outcomes = || failed.iter().map(|(_, message_report)| &message_report.verdict.outcome);
     let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
     failed.len() == call_size
-        && call_report.retry_after.is_none()
+        && call_report.result.retry_after.is_none()
         && outcomes().all(|outcome| outcome == first)
 }
 
@@ -410,9 +409,8 @@ impl Member {
         call_report: &Report,
         call_size: usize,
     ) {
-        let evidence = message_report.verdict.evidence;
         let result = self.record_verdict(version, message_report, call_report, call_size);
-        self.respond(AttemptResult { result, evidence });
+        self.respond(result);
     }
 
     /// Builds this message's result, and counts its verdict for the plugin's health.
@@ -427,40 +425,37 @@ impl Member {
         // The last response may be about other messages. It must not pause the key of a delivered
         // message, or appear in that message's history.
         let is_about_this_message = call_size == 1 || verdict.outcome != Outcome::Success;
-        let handled = Handled {
-            digest: Some(version.digest().clone()),
-            http_status: call_report.http_status,
-            response_excerpt: if is_about_this_message {
-                call_report.response_excerpt.clone()
-            } else {
-                None
-            },
-            clues,
-            target: if is_about_this_message { call_report.target } else { Target::Answered },
-            retry_after: call_report.retry_after,
-            ..Handled::new(version.record(verdict, call_report, &self.claim, &self.past))
-        };
-        let log = match handled.outcome {
+        let evidence = verdict.evidence;
+        let outcome = version.record(verdict, call_report, &self.claim, &self.previous);
+        let call = &call_report.result;
+        let log = match outcome {
             Outcome::Success => call_report.success_log.clone(),
-            _ if call_size == 1 => call_report.log.clone(),
+            _ if call_size == 1 => call_report.result.log.clone(),
             // The log of a larger batch is about other messages too, which may be another tenant's.
             _ => None,
         };
         CallResult {
-            contacts: call_report.contacts.clone(),
+            digest: Some(version.digest().clone()),
+            http_status: call.http_status,
+            response_excerpt: call.response_excerpt.clone().filter(|_| is_about_this_message),
+            clues,
+            target: if is_about_this_message { call.target } else { Target::Answered },
+            retry_after: call.retry_after,
+            evidence,
+            contacts: call.contacts.clone(),
             log,
             transcript: call_report.transcripts.of(self.claim.message.id),
-            header_keys: call_report.header_keys.clone(),
-            had_effects: call_report.had_effects,
-            paced: call_report.paced,
-            ..handled.into()
+            header_keys: call.header_keys.clone(),
+            had_effects: call.had_effects,
+            paced: call.paced,
+            ..CallResult::new(outcome)
         }
     }
 
-    pub(super) fn respond(self, mut attempt_result: AttemptResult) {
-        attempt_result.result.returning = Some(self.returning);
-        attempt_result.result.batch_backoff = Some(self.backoff);
+    pub(super) fn respond(self, mut result: CallResult) {
+        result.returning = Some(self.returning);
+        result.batch_backoff = Some(self.backoff);
         // This fails only if the relay has stopped, and has dropped the attempt.
-        self.respond.send(attempt_result).ok();
+        self.respond.send(result).ok();
     }
 }

@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use outboxd_base::plugins::Evidence;
 use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, Outcome};
 use tokio::runtime::Handle;
 
-use super::attempt_result::AttemptResult;
 use super::canary_progress::{CanaryProgress, Decision};
 use super::version::Version;
 use super::version_handler::VersionHandler;
 use crate::compile::Content;
-use crate::runtime::Evidence;
 
 /// A new version that gets a share of the running version's messages.
 pub(crate) struct Canary {
@@ -46,14 +45,14 @@ impl Handler for CanaryHandler {
         if !self.canary.progress.should_handle(id, fastrand::f64()) {
             return self.stable.attempt(claim, previous, call).await;
         }
-        let AttemptResult { mut result, evidence } =
-            self.candidate.call(claim, previous, call).await;
+        let mut result = self.candidate.call(claim, previous, call).await;
+        let evidence = result.evidence;
         // `evidence` is what the call shows about the canary's health. A call that was held back
         // has sent nothing, so it isn't counted.
         if result.paced.is_held_back() {
             return result;
         }
-        if let Outcome::Fault { blame, .. } = &mut result.handled.outcome
+        if let Outcome::Fault { blame, .. } = &mut result.outcome
             && evidence == Evidence::Fault
         {
             // The canary itself failed. Blaming the plugin instead of the message means that no

@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
+use outboxd_base::plugins::Evidence;
 use outboxd_core::MessageId;
 use parking_lot::Mutex;
 
 use crate::manifest::Rollout;
-use crate::runtime::Evidence;
 
 /// A rollback needs this many distinct failed messages, since a single one may be a poison message.
 const FAULTS_MIN: usize = 3;

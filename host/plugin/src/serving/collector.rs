@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use outboxd_base::plugins::CallResult;
 use outboxd_base::plugins::{BatchBackoff, BatchGate, CallControl, OpenBatch};
 use outboxd_core::failure::{Previous, SlotUse};
 use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
@@ -20,7 +21,6 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::attempt_result::AttemptResult;
 use super::batch_delivery::{Member, deliver};
 use super::version::Version;
 use crate::runtime::Sandbox;
@@ -122,22 +122,19 @@ impl Collector {
         claim: &Arc<Claim>,
         previous: &Previous,
         control: CallControl,
-    ) -> AttemptResult {
+    ) -> CallResult {
         let count_max = self.limits.count_for(
             claim.attempt,
             self.version.manifest.retry.max_attempts,
             previous.carryover.batch_max,
         );
-        let key = BatchKey {
-            outbox: control.outbox.clone(),
-            is_retry: previous.past.is_retry,
-            count_max,
-        };
+        let key =
+            BatchKey { outbox: control.outbox.clone(), is_retry: previous.is_retry, count_max };
         // The sender is dropped without a result only if the batch's task has panicked or was
         // aborted.
         self.join(key, claim, previous, control).await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
-            AttemptResult::host_failure(error)
+            CallResult::host_failure(error)
         })
     }
 
@@ -148,7 +145,7 @@ impl Collector {
         claim: &Arc<Claim>,
         previous: &Previous,
         mut control: CallControl,
-    ) -> oneshot::Receiver<AttemptResult> {
+    ) -> oneshot::Receiver<CallResult> {
         // Dropped when this returns, which tells waiting batches that the message has joined.
         let joining = control.joining.take();
         let size = claim.message.bytes();
@@ -183,10 +180,9 @@ impl Collector {
 
         let (respond, response) = oneshot::channel();
         let returning = batch.results.token();
-        let past = previous.past.clone();
         members.all.push(Member {
             claim: claim.clone(),
-            past,
+            previous: previous.clone(),
             control,
             respond,
             returning,
@@ -251,7 +247,7 @@ impl Collector {
                 let released =
                     Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
                 for member in self.close(&key, &batch) {
-                    member.respond(AttemptResult::without_call(released.clone()));
+                    member.respond(CallResult::without_call(released.clone()));
                 }
                 return;
             };

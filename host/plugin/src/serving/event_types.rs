@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{Claim, EventTypes, Outcome, Reason, one_line};
 
@@ -24,7 +24,7 @@ pub(super) struct TypeCheck {
 impl TypeCheck {
     /// Returns `inner` itself if the version has no `event_type`.
     pub(super) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>) -> Arc<dyn Handler> {
-        let Some(types) = version.extras.event_types.clone() else { return inner };
+        let Some(types) = version.manifest.event_types.clone() else { return inner };
         Arc::new(TypeCheck { inner, version: version.clone(), types })
     }
 }
@@ -45,7 +45,7 @@ impl Handler for TypeCheck {
             let error = format!(
                 "it has no event type: plugin {plugin} expects one in the header {header:?}; publish it again with one"
             );
-            return Handled::new(Outcome::Refused { reason: Reason::Cancelled, error }).into();
+            return CallResult::new(Outcome::Refused { reason: Reason::Cancelled, error });
         };
         let is_copy = topic != &*message.topic;
         if is_copy && !self.types.wants(topic, &message.headers) {
@@ -53,7 +53,7 @@ impl Handler for TypeCheck {
                 "not sent, because {:?} is not in subscribe_types",
                 one_line(event_type, 80)
             ));
-            return Handled { response_excerpt, ..Handled::new(Outcome::Success) }.into();
+            return CallResult { response_excerpt, ..CallResult::new(Outcome::Success) };
         }
         if message.header(header) == Some(event_type) {
             return self.inner.attempt(claim, previous, call).await;

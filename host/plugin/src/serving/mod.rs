@@ -6,7 +6,6 @@
 //! owner can have [`subscribers`]. With batches, the [`collector`] groups messages, and
 //! [`batch_delivery`] calls the plugin. A plugin can also deliver to customer [`endpoints`].
 
-mod attempt_result;
 mod batch_delivery;
 mod canary;
 mod canary_progress;

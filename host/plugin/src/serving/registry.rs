@@ -264,10 +264,10 @@ impl Registry {
         let one_at_a_time = version.is_throttled();
         // If only the canary's manifest names a shared limit, that limit already applies.
         let shared = version
-            .extras
+            .manifest
             .shared_limit
             .clone()
-            .or_else(|| plugin.newest().extras.shared_limit.clone());
+            .or_else(|| plugin.newest().manifest.shared_limit.clone());
         let messages_that_fit = [version, plugin.newest()]
             .map(|version| self.sandbox.messages_that_fit(&version.code.setup.delivery_memory));
         Route {
@@ -280,10 +280,10 @@ impl Registry {
                 batch: if one_at_a_time { None } else { plugin.batch() },
                 rate: version.manifest.rate,
                 shared,
-                pacing: version.extras.pacing,
-                has_several_servers: version.extras.has_several_servers(&version.manifest),
+                pacing: version.manifest.pacing,
+                has_several_servers: version.manifest.has_several_servers(),
                 deadline: Some(version.manifest.limits.deadline),
-                at_most_once: version.extras.at_most_once,
+                at_most_once: version.manifest.at_most_once,
                 messages_that_fit: messages_that_fit.into_iter().min(),
             },
             order: version.manifest.order,
@@ -332,7 +332,7 @@ impl Registry {
                 // Let the concurrency grow, with no deadline to limit it.
                 // Concurrent lookups of endpoints share one statement, so each round trip then gets
                 // more done.
-                scaling: Some(Scaling { deadline: Duration::MAX, instance_bytes: 0 }),
+                scaling: Some(Scaling { deadline: Duration::MAX }),
                 pacing: Some(false),
                 messages_that_fit: Some(self.sandbox.messages_that_fit(&self.sandbox.host_memory)),
                 ..PluginLimits::default()
@@ -357,10 +357,7 @@ impl Registry {
         if is_fixed {
             return None;
         }
-        Some(Scaling {
-            deadline: manifest.limits.deadline,
-            instance_bytes: version.usage.recent_memory(),
-        })
+        Some(Scaling { deadline: manifest.limits.deadline })
     }
 
     /// Promotes the canary, or rolls it back until its file changes.
@@ -461,12 +458,12 @@ impl Plugins for Registry {
     fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
         let set = self.set.load();
         if let Some(owner) = self.owner(topic, &set) {
-            return Vec::from_iter(owner.version.extras.dead_letter_topic.clone());
+            return Vec::from_iter(owner.version.manifest.dead_letter_topic.clone());
         }
         let mut topics = BTreeSet::new();
         for plugin in &set.plugins {
             if plugin.subscriptions().any(|subscription| subscription.matches(topic)) {
-                topics.extend(plugin.version.extras.dead_letter_topic.clone());
+                topics.extend(plugin.version.manifest.dead_letter_topic.clone());
             }
         }
         // Subscribers that are not running count too.
@@ -484,22 +481,12 @@ impl Plugins for Registry {
             .load()
             .plugins
             .iter()
-            .map(|plugin| {
-                plugin.version.manifest.routing(&plugin.version.name, &plugin.version.extras)
-            })
+            .map(|plugin| plugin.version.manifest.routing(&plugin.version.name))
             .collect()
-    }
-
-    fn event_types(&self, plugin: &str) -> Option<outboxd_core::EventTypes> {
-        self.set.load().find(plugin)?.version.extras.event_types.clone()
     }
 
     fn is_loading(&self) -> bool {
         self.is_loading.load(Relaxed)
-    }
-
-    fn scaling(&self, name: &str) -> Option<Scaling> {
-        self.scaling_of(&self.set.load().find(name)?.version)
     }
 
     /// A status says what limits a plugin. Only the relay knows that, so it replaces this empty

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, CopyTopic, Outcome, Reason};
 use tokio::runtime::Handle;
@@ -59,7 +59,7 @@ impl Handler for AfterEarlierCopies {
         if let Err(error) = self.check_is_next(claim, &call).await {
             // This outcome releases the message, so waiting uses no attempt.
             let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
-            return Handled::new(released).into();
+            return CallResult::new(released);
         }
         self.inner.attempt(claim, previous, call).await
     }

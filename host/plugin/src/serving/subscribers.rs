@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
     Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason,
@@ -22,7 +22,7 @@ use outboxd_core::{
 };
 
 use super::version::Version;
-use crate::manifest::{Manifest, ManifestExtras};
+use crate::manifest::Manifest;
 use crate::outboxes::{Outboxes, READ_INTERVAL_MIN};
 use crate::sightings::Subscriber;
 
@@ -49,7 +49,7 @@ pub(crate) struct Declaration {
 }
 
 impl Declaration {
-    pub(crate) fn of(name: &str, manifest: &Manifest, extras: ManifestExtras) -> Declaration {
+    pub(crate) fn of(name: &str, manifest: &Manifest) -> Declaration {
         let subscriptions = manifest.subscriptions.clone();
         let topics = manifest.topics.clone();
         Declaration {
@@ -58,9 +58,9 @@ impl Declaration {
             subscriptions,
             topics,
             order: manifest.order,
-            dead_letter_topic: extras.dead_letter_topic,
-            event_types: extras.event_types,
-            renamed_from: extras.renamed_from.filter(|former| former != name),
+            dead_letter_topic: manifest.dead_letter_topic.clone(),
+            event_types: manifest.event_types.clone(),
+            renamed_from: manifest.renamed_from.clone().filter(|former| former != name),
         }
     }
 
@@ -246,7 +246,7 @@ impl FanOut {
             declaration.name == name && declaration.is_valid && declines(&declaration.event_types)
         });
         let mut versions = self.running.iter().filter(|version| *version.name == *name);
-        manifest_declines && versions.all(|version| declines(&version.extras.event_types))
+        manifest_declines && versions.all(|version| declines(&version.manifest.event_types))
     }
 
     /// Returns the copies to publish. The list is empty if no subscriber wants the message's event
@@ -283,9 +283,8 @@ impl FanOut {
 impl Handler for FanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         // A fault that is blamed on the host releases the message without using an attempt.
-        let release = |reason, error| {
-            Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into()
-        };
+        let release =
+            |reason, error| CallResult::new(Outcome::Fault { reason, error, blame: Blame::Host });
         // First read the subscribers from the database, unless that was done very recently.
         let copies = match self.outboxes.get(&call.outbox) {
             Some(outbox) => match self.outboxes.sync_sightings(&outbox, READ_INTERVAL_MIN).await {
@@ -305,7 +304,7 @@ impl Handler for FanOut {
         };
         let response_excerpt =
             copies.is_empty().then(|| "no subscriber wants this event type".into());
-        Handled { follow_ups: copies, response_excerpt, ..Handled::new(Outcome::Success) }.into()
+        CallResult { follow_ups: copies, response_excerpt, ..CallResult::new(Outcome::Success) }
     }
 
     fn threads(&self) -> Option<tokio::runtime::Handle> {

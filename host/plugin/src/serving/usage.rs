@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use metrics::{Histogram, counter, histogram};
@@ -14,9 +13,6 @@ use parking_lot::Mutex;
 pub(crate) struct Usage {
     plugin: Arc<str>,
     by_topic: Mutex<HashMap<String, TopicHistograms>>,
-    /// The peak memory of recent calls, for the released `Scaling`. It decays a little with each
-    /// call. Bytes.
-    recent_memory: AtomicU64,
 }
 
 struct TopicHistograms {
@@ -26,18 +22,13 @@ struct TopicHistograms {
 
 impl Usage {
     pub(crate) fn new(plugin: Arc<str>) -> Usage {
-        Usage { plugin, by_topic: Mutex::default(), recent_memory: AtomicU64::new(0) }
-    }
-
-    pub(crate) fn recent_memory(&self) -> u64 {
-        self.recent_memory.load(Relaxed)
+        Usage { plugin, by_topic: Mutex::default() }
     }
 
     /// Records a call's CPU time, and its peak memory in bytes.
     pub(crate) fn record(&self, topic: &str, cpu: Duration, memory: usize) {
         let mut by_topic = self.by_topic.lock();
-        let before = self.recent_memory();
-        self.recent_memory.store((before - before / 256).max(memory as u64), Relaxed);
+
         let topic = if by_topic.len() < TOPIC_LABELS_MAX || by_topic.contains_key(topic) {
             topic
         } else {

@@ -9,21 +9,21 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use outboxd_core::failure::{Fault, Past};
+use outboxd_base::plugins::Evidence;
+use outboxd_core::failure::{Fault, Previous};
 use outboxd_core::{Admission, Blame, Claim, Health, Outcome, Reason, Target};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::proof::Proof;
 use super::usage::Usage;
-use crate::manifest::{Manifest, ManifestExtras};
+use crate::manifest::Manifest;
 use crate::runtime::call::Report;
-use crate::runtime::{Evidence, GuestCode, Verdict};
+use crate::runtime::{GuestCode, Verdict};
 
 /// A plugin version that is ready to be called.
 pub(crate) struct Version {
     pub(crate) name: Arc<str>,
     pub(crate) manifest: Manifest,
-    pub(crate) extras: ManifestExtras,
     /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its
     /// settings and grants.
     pub(crate) manifest_without_overrides: Option<Manifest>,
@@ -49,14 +49,12 @@ impl Version {
     pub(crate) fn new(
         name: &str,
         manifest: Manifest,
-        extras: ManifestExtras,
         code: Arc<GuestCode>,
         proof: Proof,
     ) -> Version {
         Version {
             name: name.into(),
             manifest,
-            extras,
             manifest_without_overrides: None,
             code,
             previous: OnceLock::new(),
@@ -93,7 +91,7 @@ impl Version {
         verdict: Verdict,
         call: &Report,
         claim: &Claim,
-        past: &Past,
+        past: &Previous,
     ) -> Outcome {
         self.stats.calls.fetch_add(1, Ordering::Relaxed);
         let Verdict { outcome, evidence } = verdict;
@@ -129,16 +127,16 @@ impl Version {
         error: String,
         call: &Report,
         claim: &Claim,
-        past: &Past,
+        past: &Previous,
     ) -> Outcome {
         self.stats.faults.fetch_add(1, Ordering::Relaxed);
         let has_exhausted_a_limit = matches!(reason, Reason::Cpu | Reason::Memory);
         let fault = Fault {
             message: claim.message.id,
             is_new_message: past.is_new_to(self.digest()),
-            had_effects: call.had_effects,
-            target_failed: call.target == Target::Failed
-                || call.http_status.is_some_and(|status| status >= 400),
+            had_effects: call.result.had_effects,
+            target_failed: call.result.target == Target::Failed
+                || call.result.http_status.is_some_and(|status| status >= 400),
             exhausted: has_exhausted_a_limit.then_some(call.cpu),
         };
         let mut health = self.health();
@@ -164,7 +162,7 @@ impl Version {
     /// a fault. It can only while the version isn't known to work, since it then suggests a wrong
     /// setting or grant. A denied request counts at once. Other retries count once there were
     /// several, or if the message would become a dead letter.
-    fn retry_counts_as_fault(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
+    fn retry_counts_as_fault(&self, reason: Reason, claim: &Claim, past: &Previous) -> bool {
         let is_first_attempt = !past.is_retry;
         match reason {
             Reason::Denied => !self.health().has_succeeded(),

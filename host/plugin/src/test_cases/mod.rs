@@ -9,7 +9,6 @@ pub(crate) mod effects;
 mod outcomes;
 mod sends;
 mod setup;
-mod wording;
 
 pub(crate) use effects::control_with_checkpoint;
 
@@ -24,6 +23,7 @@ use bytes::Base64;
 use effects::{ExpectedFollowUp, TestCheckpoint, control_with_saved_bytes};
 use outboxd_base::exact_json::ExactJson;
 use outboxd_base::input::without_bom;
+use outboxd_base::plugins::Evidence;
 use outboxd_base::redact;
 use outboxd_brokers::Protocol;
 use outboxd_core::binary::{CONTENT_TYPE_HEADER, check_content_type};
@@ -42,7 +42,7 @@ use uuid::Uuid;
 
 use crate::rejection::Rejection;
 use crate::runtime::batch::BatchReport;
-use crate::runtime::{Evidence, GuestCode, Sandbox};
+use crate::runtime::{GuestCode, Sandbox};
 use crate::serving::Version;
 
 /// A test case from `NAME.tests/*.json`: a message, mocked responses, and the expected outcome.

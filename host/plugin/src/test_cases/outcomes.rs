@@ -3,7 +3,6 @@
 use outboxd_core::safe_text;
 use serde::Deserialize;
 
-use super::wording;
 use crate::runtime::batch::MessageReport;
 
 /// The expected outcome of one message.
@@ -55,8 +54,8 @@ impl ExpectedOutcome {
             ));
         }
         if let Some(expected_text) = &self.error
-            && !wording::contains(error, expected_text)
-            && !wording::contains(unredacted, expected_text)
+            && !error.contains(expected_text)
+            && !unredacted.contains(expected_text)
         {
             return Err(format!(
                 "expected {expected_text:?} in the error text {:?}",

@@ -39,7 +39,7 @@ impl Relay {
     fn automatic() -> Relay {
         let mut relay = Relay::new(1000, 1, 16);
         relay.capacity = Capacity::automatic(1000);
-        relay.limits.scaling = Some(Scaling { deadline: 15_000 * MS, instance_bytes: 1 });
+        relay.limits.scaling = Some(Scaling { deadline: 15_000 * MS });
         relay
     }
 

@@ -15,16 +15,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
-use outboxd_base::handler::Checkpoints as _;
+use outboxd_base::plugins::Checkpoints as _;
 use outboxd_base::plugins::pacing::{CallPacing, Paced};
-use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
+use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::{
-    Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Past, Previous,
+    Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous,
 };
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy,
+    Attempt, AttemptRecord, Blame, Claim, Jitter, Held, Order, Outcome, Reason, RetryPolicy,
     Settlement, Target, Transition, admit, in_doubt,
 };
 use outboxd_store::delivery::DeliveryStore;
@@ -130,10 +130,10 @@ impl Attempts {
         // call must then not be repeated, not even as a message that was held back or throttled.
         let result = &mut report.result;
         if let Some(doubt) = &result.doubt
-            && result.handled.outcome != Outcome::Success
+            && result.outcome != Outcome::Success
         {
-            let (_, error, _) = result.handled.outcome.parts();
-            result.handled.outcome = in_doubt::outcome(doubt, error);
+            let (_, error, _) = result.outcome.parts();
+            result.outcome = in_doubt::outcome(doubt, error);
             result.paced = Paced::No;
             finished = call_end.map_or(finished, Finished::InDoubt);
         }
@@ -142,9 +142,8 @@ impl Attempts {
             self.finish_when_buffer_has_space(leased, not_sent, Some(worker));
             return Finished::HeldBack;
         }
-        if !report.result.handled.follow_ups.is_empty() {
-            let bytes =
-                self.follow_ups.bytes(&report.result.handled.follow_ups, &leased.claim.message);
+        if !report.result.follow_ups.is_empty() {
+            let bytes = self.follow_ups.bytes(&report.result.follow_ups, &leased.claim.message);
             report.follow_up_space = self.follow_ups.try_take(&route.plugin, bytes);
             if report.follow_up_space.is_none() {
                 // The follow-up buffer is full, so a task waits for space, and the worker moves on.
@@ -172,7 +171,7 @@ impl Attempts {
     ) -> AttemptReport {
         let due_in = self.join_line(leased, route, line);
         let outcome = host_fault(Reason::Overload, HELD_BACK.into());
-        let mut report = AttemptReport::not_called(Handled::new(outcome), Some(route));
+        let mut report = AttemptReport::not_called(CallResult::new(outcome), Some(route));
         report.result.batch_max = batch_max;
         report.held_back = Some((line.cause(), due_in));
         report
@@ -182,7 +181,7 @@ impl Attempts {
     pub fn skip(self: &Arc<Self>, leased: LeasedMessage, outcome: Outcome) {
         self.finish_when_buffer_has_space(
             leased,
-            AttemptReport::not_called(Handled::new(outcome), None),
+            AttemptReport::not_called(CallResult::new(outcome), None),
             None,
         );
     }
@@ -221,7 +220,7 @@ impl Attempts {
     ) -> AttemptReport {
         let joining = leased.joining.take();
         let LeasedMessage { claim, previous, lease, .. } = &*leased;
-        let not_called = |outcome| AttemptReport::not_called(Handled::new(outcome), Some(route));
+        let not_called = |outcome| AttemptReport::not_called(CallResult::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
         }
@@ -275,7 +274,7 @@ impl Attempts {
 
         // A message that its producer has cancelled gets no dead-letter event. Finding that out
         // takes a statement, so it is only done if there may be such an event.
-        let may_be_dead_lettered = match result.handled.outcome {
+        let may_be_dead_lettered = match result.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
             _ => route.policy.is_final(claim.attempt) || result.doubt.is_some(),
@@ -393,7 +392,8 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let CallResult { handled, log, transcript, doubt, returning, .. } = result;
+        let CallResult { follow_ups, has_checkpoint, log, transcript, doubt, returning, .. } =
+            result;
         let has_next_attempt = wait.is_some();
         let carryover = match transition {
             _ if has_next_attempt => carryover,
@@ -410,12 +410,12 @@ impl Attempts {
         let record = AttemptRecord {
             attempt,
             took,
-            http_status: handled.http_status,
-            response_excerpt: handled.response_excerpt,
-            digest: handled.digest,
-            clues: handled.clues,
+            http_status: result.http_status,
+            response_excerpt: result.response_excerpt,
+            digest: result.digest,
+            clues: result.clues,
         };
-        let Handled { follow_ups, has_checkpoint, .. } = handled;
+
         let settlement = Settlement {
             lease_id,
             rest,
@@ -489,23 +489,23 @@ impl Attempts {
         requested_at: Instant,
     ) -> (Conclusion, Carryover) {
         let result = &report.result;
-        let handled = &result.handled;
+
         // A message that has only waited so far has not been failing for that time.
-        let has_only_waited = !previous.past.is_retry && previous.past.releases() == 0;
+        let has_only_waited = !previous.is_retry && previous.releases() == 0;
         let is_first_call = has_only_waited && report.called_plugin.is_some();
-        let new_message = Past { expires_in: previous.past.expires_in, ..Past::default() };
+        let new_message = Previous { expires_in: previous.expires_in, ..Previous::default() };
         let ended = EndedAttempt {
             claim,
-            past: if is_first_call { &new_message } else { &previous.past },
+            past: if is_first_call { &new_message } else { previous },
             attempt,
             policy: &report.policy,
             spacing: report.spacing,
-            outcome: &handled.outcome,
+            outcome: &result.outcome,
             cause: result.contacts.cause(),
-            target: handled.target,
-            has_error_response: handled.http_status.is_some_and(|status| status >= 500),
-            retry_after: handled.retry_after,
-            pause_key: handled.pause_key,
+            target: result.target,
+            has_error_response: result.http_status.is_some_and(|status| status >= 500),
+            retry_after: result.retry_after,
+            pause_key: result.pause_key,
             took: report.took,
         };
         let batch_max = result.batch_max.or(previous.carryover.batch_max);
@@ -537,7 +537,7 @@ impl Attempts {
         // `run --once` ends when nothing is due, and would leave such a message behind.
         if result.made_room
             && self.waker.runs_once()
-            && previous.past.releases() < MADE_ROOM_REPEATS_MAX
+            && previous.releases() < MADE_ROOM_REPEATS_MAX
             && let Transition::Released { after, .. } = &mut conclusion.transition
         {
             *after = Duration::ZERO;
@@ -603,12 +603,12 @@ impl AttemptReport {
         /// A request that got no response after this long has timed out, or was about to.
         const TIMEOUT_MIN: Duration = Duration::from_secs(2);
         self.called_plugin.as_ref()?;
-        let handled = &self.result.handled;
+        let result = &self.result;
         let is_slow = self.took >= TIMEOUT_MIN + self.result.memory_wait;
         let has_retry_after = false;
         let is_gateway_timeout =
             |status| Reply::of_http(status, has_retry_after) == Reply::TimedOut;
-        Some(match (&handled.outcome, handled.http_status) {
+        Some(match (&result.outcome, result.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
             // Without pacing, all servers share one limit, and one server's failure says nothing
@@ -617,22 +617,22 @@ impl AttemptReport {
                 CallEnd::Other
             }
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-            (_, None) if is_slow && handled.target == Target::Failed => CallEnd::TimedOut,
+            (_, None) if is_slow && result.target == Target::Failed => CallEnd::TimedOut,
             (_, Some(status)) if is_slow && is_gateway_timeout(status) => CallEnd::TimedOut,
             _ => CallEnd::Other,
         })
     }
 
     fn was_stopped_after_effects(&self) -> bool {
-        let outcome = &self.result.handled.outcome;
+        let outcome = &self.result.outcome;
         self.result.had_effects
             && matches!(outcome, Outcome::Fault { reason: Reason::Interrupted, .. })
     }
 
-    fn not_called(handled: Handled, route: Option<&Route>) -> Self {
+    fn not_called(result: CallResult, route: Option<&Route>) -> Self {
         let policy = route.map_or_else(Arc::default, |route| route.policy.clone());
         AttemptReport {
-            result: CallResult { had_effects: false, ..handled.into() },
+            result: CallResult { had_effects: false, ..result },
             held_back: None,
             called_plugin: None,
             took: Duration::ZERO,

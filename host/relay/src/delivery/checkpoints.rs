@@ -1,12 +1,10 @@
 //! Reads and writes a message's checkpoint during a call, fenced by the relay's current lease.
-//!
-//! [`Held`] is a message ID with a lease ID. It is unrelated to the message state `held`.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::handler::Checkpoints;
 use outboxd_base::plugins::CheckpointError;
+use outboxd_base::plugins::Checkpoints;
 use outboxd_core::{Checkpoint, Held, LeaseStatus, MessageId};
 use outboxd_store::OutboxError;
 use outboxd_store::delivery::DeliveryStore;

@@ -93,12 +93,8 @@ impl Claimer {
         }
         progress.claim_more(store, lanes, terms).await?;
         if !progress.outcome.claims.is_empty() {
-            let retries = progress
-                .outcome
-                .claims
-                .iter()
-                .filter(|(_, previous)| previous.past.is_retry)
-                .count();
+            let retries =
+                progress.outcome.claims.iter().filter(|(_, previous)| previous.is_retry).count();
             self.found_mostly_retries = 2 * retries > progress.outcome.claims.len();
             self.found_no_retries = retries == 0;
         }

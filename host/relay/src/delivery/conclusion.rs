@@ -89,11 +89,11 @@ pub fn conclude(
 }
 
 /// Returns whether the target has said that it is overloaded, which is no fault of the message.
-fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
-    *paced != Paced::No
-        || handled.http_status.is_some_and(|status| {
-            Reply::of_http(status, handled.retry_after.is_some()).is_refusal()
-        })
+fn was_refused(result: &CallResult) -> bool {
+    result.paced != Paced::No
+        || result
+            .http_status
+            .is_some_and(|status| Reply::of_http(status, result.retry_after.is_some()).is_refusal())
 }
 
 /// Logs a transition. Retries are logged only at the debug level while they would flood the log.

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::attempt::DrawJitter;
 use super::relay::{Relay, SharedState};
-use super::settings::Settings;
+use super::settings::RelayOptions;
 use super::shared_limits::Renewer;
 use crate::metrics::MeteredHandlers;
 
@@ -24,16 +24,16 @@ pub struct Dispatcher {
     plugins: Arc<dyn Plugins>,
     state: SharedState,
     draw_jitter: DrawJitter,
-    settings: Settings,
+    settings: RelayOptions,
 }
 
 impl Dispatcher {
     pub fn new(
         plugins: Arc<dyn Plugins>,
-        settings: Settings,
+        settings: RelayOptions,
         draw_jitter: DrawJitter,
     ) -> Arc<Dispatcher> {
-        let plugins = Arc::new(MeteredHandlers::around(plugins));
+        let plugins = Arc::new(MeteredHandlers::new(plugins));
         Arc::new(Dispatcher {
             plugins,
             state: SharedState::new(settings.concurrency),
@@ -45,7 +45,7 @@ impl Dispatcher {
     /// Returns the delivery loop of one outbox, which is what a [`Relay`] value is. `outbox` is its
     /// name, if the process has several.
     pub fn relay(&self, store: Arc<dyn DeliveryStore>, outbox: Option<Arc<str>>) -> Relay {
-        Relay::assemble(
+        Relay::new(
             store,
             self.plugins.clone(),
             self.state.clone(),

@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use outboxd_base::endpoints::{EndpointTopics, Endpoints, Recipient};
 use outboxd_core::Draft;
 use outboxd_store::delivery::DeliveryStore;
-use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxEndpoints, OutboxError};
+use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
-use outboxd_base::plugins::Handled;
+use outboxd_base::plugins::CallResult;
 use outboxd_core::{Claim, Jitter, Reason};
 
 use super::attempt::host_fault;
@@ -25,12 +25,12 @@ pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
 /// Returns a result that releases the message for about as long as a hanging call takes. Its
 /// endpoint is paused meanwhile, so that the endpoint's other messages are not claimed in its
 /// place.
-pub fn postpone(deadline: Option<Duration>, jitter: Jitter) -> Handled {
+pub fn postpone(deadline: Option<Duration>, jitter: Jitter) -> CallResult {
     let average_wait = deadline.unwrap_or(WAIT_MAX).min(WAIT_MAX);
     let wait = average_wait.mul_f64(0.5 + jitter.share());
     let released = host_fault(
         Reason::Overload,
         "failing endpoints already hold their share of the slots".into(),
     );
-    Handled { pause_key: Some(wait), ..Handled::new(released) }
+    CallResult { pause_key: Some(wait), ..CallResult::new(released) }
 }

@@ -9,8 +9,7 @@
 //! If the database's clock jumps, a relay can claim a message whose call it is still running. The
 //! call then continues under the new lease, because a second call would send a duplicate.
 //!
-//! [`Held`] is just a message ID with a lease ID, and is unrelated to the state `held`.
-//! [`HeldLease`] is the guard that keeps such a lease renewed.
+//! [`HeldLease`] is the guard that keeps a [`Held`] renewed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,13 +34,13 @@ pub struct Leases {
     pub duration: Duration,
     /// A sorted map, so that calls are stopped in the same order each time a simulation is
     /// replayed.
-    by_message: Mutex<BTreeMap<MessageId, Lease>>,
+    by_message: Mutex<BTreeMap<MessageId, Renewed>>,
     /// Notified when the first lease is added. The timers of renewal and expiry sleep while there
     /// is none.
     first_held: Notify,
 }
 
-struct Lease {
+struct Renewed {
     /// The lease under which the call started. It identifies the call, since [`Leases::adopt`] can
     /// replace `lease_id`.
     original_lease_id: LeaseId,
@@ -89,7 +88,7 @@ impl Leases {
         let original = Held { id: claim.message.id, lease_id: claim.lease_id };
         let trusted_until = self.trusted_until(requested_at);
         let Claim { lease_id, attempt, lapses, .. } = *claim;
-        let lease = Lease {
+        let lease = Renewed {
             original_lease_id: lease_id,
             lease_id,
             attempt,
@@ -208,7 +207,8 @@ impl Leases {
                 Ok(statuses) => self.apply_renewal(&part, &statuses, requested_at),
                 Err(error) if error.is_locked() || error.is_refused() => {
                     if part.len() > 1 {
-                        parts.extend(part.chunks(part.len().div_ceil(PARTS)).map(<[Held]>::to_vec));
+                        parts
+                            .extend(part.chunks(part.len().div_ceil(PARTS)).map(<[Held]>::to_vec));
                     }
                     row_error = Some(error);
                 }
@@ -266,7 +266,7 @@ impl Leases {
     }
 
     /// Forgets a lease and stops its call, if this relay holds one for the message.
-    fn lose(&self, by_message: &mut BTreeMap<MessageId, Lease>, id: MessageId, why: &str) {
+    fn lose(&self, by_message: &mut BTreeMap<MessageId, Renewed>, id: MessageId, why: &str) {
         if let Some(lease) = by_message.remove(&id) {
             lease.stop.cancel();
             metrics::counter!("outboxd_settles_fenced_total").increment(1);
@@ -287,11 +287,11 @@ impl HeldLease {
 
     /// Stops renewing the lease because the call has ended. Returns `None` if it is lost.
     pub fn stop_renewing(self) -> Option<FinalLease> {
-        let Lease { lease_id, attempt, trusted_until, has_timed_out, .. } = self.remove()?;
+        let Renewed { lease_id, attempt, trusted_until, has_timed_out, .. } = self.remove()?;
         Some(FinalLease { lease_id, attempt, trusted_until, has_timed_out })
     }
 
-    fn remove(&self) -> Option<Lease> {
+    fn remove(&self) -> Option<Renewed> {
         match self.leases.by_message.lock().entry(self.original.id) {
             Entry::Occupied(lease) if lease.get().original_lease_id == self.original.lease_id => {
                 Some(lease.remove())
@@ -311,7 +311,7 @@ impl Drop for HeldLease {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use outboxd_core::{Lane, Order};
-    use outboxd_store::{MemoryMessage, MemoryStore};
+    use outboxd_fakes::{MemoryMessage, MemoryStore};
 
     use super::*;
 
@@ -324,7 +324,7 @@ mod tests {
             payload: b"{}".to_vec(),
             ..MemoryMessage::default()
         });
-        let claim = outboxd_store::Shortcuts::claim_oldest(
+        let claim = outboxd_fakes::Shortcuts::claim_oldest(
             &*store,
             &[Lane::new("a", 1, Order::None)],
             LEASE,

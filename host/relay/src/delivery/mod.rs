@@ -43,7 +43,7 @@ mod relay;
 mod result_batch;
 mod results;
 mod rounds;
-pub(crate) mod settings;
+mod settings;
 mod shared_limits;
 mod slots;
 mod stall;
@@ -52,11 +52,9 @@ mod waker;
 mod workers;
 mod writer;
 
-pub(crate) use self::relay::SharedState;
-pub use self::relay::{Once, Relay, Stopped};
+pub use self::relay::{Once, Relay, SharedState, Stopped};
 pub use self::{
     dispatcher::Dispatcher,
-    settings::{Concurrency, Settings},
+    settings::{Concurrency, RelayOptions},
 };
-pub use crate::compat::{RelayOptions, Slots};
 pub use outboxd_core::shared_limit::SharedLimit;

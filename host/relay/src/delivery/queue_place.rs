@@ -25,16 +25,16 @@ impl Attempts {
 
     /// Describes the call with this `number` to pacing.
     pub(super) fn caller(&self, leased: &LeasedMessage, route: &Route, number: u64) -> Caller {
-        let Previous { past, carryover, due_for, .. } = &leased.previous;
+        let Previous { is_retry, carryover, due_for, .. } = &leased.previous;
         let is_from_front =
             |(cause, due)| self.waker.is_from_front(&leased.claim.message.topic, cause, due);
         Caller {
             plugin: route.plugin.clone(),
             outbox: self.slots.outbox_id,
             number,
-            is_retry: past.is_retry,
-            is_new: !past.is_retry && !carryover.held_back && *due_for < NEW_FOR,
-            is_from_front: !past.is_retry && leased.place_in_line().is_some_and(is_from_front),
+            is_retry: *is_retry,
+            is_new: !*is_retry && !carryover.held_back && *due_for < NEW_FOR,
+            is_from_front: !*is_retry && leased.place_in_line().is_some_and(is_from_front),
             may_wait_long: leased.previous.hold_left().is_some(),
             is_pacing_off: !self.is_paced(route),
         }
@@ -51,7 +51,7 @@ impl Attempts {
 impl LeasedMessage {
     /// If the message was woken, returns the cause of its line, and its due time there.
     fn place_in_line(&self) -> Option<(Dependency, Instant)> {
-        let cause = self.previous.past.last.as_ref()?.wait?.cause;
+        let cause = self.previous.last.as_ref()?.wait?.cause;
         Some((cause, self.requested_at.into_std() + self.previous.hold_left()?))
     }
 

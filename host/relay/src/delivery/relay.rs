@@ -33,7 +33,7 @@ use super::leases::Leases;
 use super::planner::{ClaimRequest, Planner, RelayState, Step, Until, WaitFor, Woken};
 use super::result_batch::ResultBatch;
 use super::results::Results;
-use super::settings::{Concurrency, Settings};
+use super::settings::{Concurrency, RelayOptions};
 use super::slots::SlotPool;
 use super::waker::Waker;
 use super::writer::RetryTerms;
@@ -78,7 +78,7 @@ pub struct Once {
 
 /// What the outboxes of one process share.
 #[derive(Clone)]
-pub(crate) struct SharedState {
+pub struct SharedState {
     pub(super) slots: Arc<SlotPool<LeasedMessage>>,
     /// Lets only one message run at a time that may have crashed a relay.
     suspect_gate: Arc<Semaphore>,
@@ -87,7 +87,7 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
-    pub(crate) fn new(concurrency: Concurrency) -> SharedState {
+    pub fn new(concurrency: Concurrency) -> SharedState {
         let capacity = match concurrency {
             Concurrency::Fixed(calls_max) => Capacity::fixed(calls_max),
             Concurrency::Automatic(calls_max) => Capacity::automatic(calls_max),
@@ -111,14 +111,14 @@ type RunFuture<'a> =
 
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
-    pub(crate) outbox: Option<Arc<str>>,
-    pub(crate) shared: SharedState,
+    outbox: Option<Arc<str>>,
+    shared: SharedState,
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
     leases: Arc<Leases>,
     /// The source of random numbers.
     draw_jitter: DrawJitter,
-    settings: Settings,
+    settings: RelayOptions,
     new_routes: Arc<Notify>,
     recheck: Option<Check>,
     guard: Option<Check>,
@@ -148,13 +148,13 @@ struct GuardState {
 }
 
 impl Relay {
-    pub(crate) fn assemble(
+    pub fn new(
         store: Arc<dyn DeliveryStore>,
         plugins: Arc<dyn Plugins>,
         shared: SharedState,
         outbox: Option<Arc<str>>,
         draw_jitter: DrawJitter,
-        settings: Settings,
+        settings: RelayOptions,
     ) -> Self {
         let leases = Leases::new(store.clone(), settings.lease);
         Relay {
@@ -557,7 +557,7 @@ impl Relay {
 
     /// Starts the background tasks.
     fn start(&self, until: Until) -> Tasks {
-        let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer);
+        let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer());
         let end_renewals = CancellationToken::new();
         let background = TaskTracker::new();
         let stopping = CancellationToken::new();
@@ -609,7 +609,7 @@ impl Relay {
             outages: self.shared.outages.clone(),
             waker,
             max_lapses: self.settings.max_lapses,
-            follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer),
+            follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer()),
             runtime: tokio::runtime::Handle::current(),
             suspect_gate: self.shared.suspect_gate.clone(),
         });

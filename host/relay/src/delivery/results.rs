@@ -346,7 +346,7 @@ fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
 #[cfg(test)]
 mod tests {
     use outboxd_core::Settlement;
-    use outboxd_store::MemoryStore;
+    use outboxd_fakes::MemoryStore;
     use tokio::time::sleep;
     use tokio_util::task::TaskTracker;
 

@@ -160,7 +160,7 @@ impl Attempts {
                 let info = MessageInfo {
                     outbox: self.slots.outbox_id,
                     bytes: message.claim.message.bytes(),
-                    is_retry: message.previous.past.is_retry,
+                    is_retry: message.previous.is_retry,
                     has_lost_lease: message.claim.lapses > 0,
                     may_have_successor: self.may_have_successor(&message.claim, &message.previous),
                     // An endpoint is its copies' key, so the key's failures show its health.

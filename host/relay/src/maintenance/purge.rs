@@ -89,8 +89,9 @@ pub(super) fn state_name(state: Finished) -> &'static str {
 #[cfg(test)]
 mod tests {
     use outboxd_core::{Lane, Order, Settlement, Transition};
-    use outboxd_store::Shortcuts as _;
-    use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter};
+    use outboxd_fakes::Shortcuts as _;
+    use outboxd_fakes::{MemoryMessage, MemoryStore};
+    use outboxd_store::MessageFilter;
     use tokio::time::sleep;
     use tokio_util::sync::CancellationToken;
 

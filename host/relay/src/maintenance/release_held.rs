@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::Order;
 use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// among the relay's problems.
 pub async fn unorder_until(
     store: Arc<dyn OutboxAdmin>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     end: impl Into<Cadence>,
 ) {
     let mut cadence: Cadence = end.into();
@@ -44,7 +44,7 @@ pub async fn unorder_until(
 /// plugin may return with ordering.
 pub async fn unorder(
     store: &dyn OutboxAdmin,
-    handlers: &dyn Handlers,
+    handlers: &dyn Plugins,
     end: &CancellationToken,
 ) -> Result<u64, OutboxError> {
     let mut total = 0;

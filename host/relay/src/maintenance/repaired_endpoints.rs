@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::CopyTopic;
 use outboxd_store::{OutboxAdmin, OutboxError};
 
@@ -29,7 +29,7 @@ type ResumeCounts = BTreeMap<(String, String, i64), u8>;
 /// Checks for such endpoints every few seconds until `end` is cancelled.
 pub async fn resume_until(
     store: Arc<dyn OutboxAdmin>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     end: impl Into<Cadence>,
 ) {
     let mut cadence: Cadence = end.into();

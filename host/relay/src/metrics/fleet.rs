@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use metrics::{Label, gauge};
-use outboxd_base::handler::Handlers;
+use outboxd_base::plugins::Plugins;
 use outboxd_store::{EndpointCounts, Listening, OutboxAdmin, TopicStats};
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -69,11 +69,7 @@ impl FleetMetrics {
     }
 
     /// Exports the gauges every few seconds until `end` is cancelled.
-    pub async fn export_until(
-        self: Arc<Self>,
-        handlers: Arc<dyn Handlers>,
-        end: CancellationToken,
-    ) {
+    pub async fn export_until(self: Arc<Self>, handlers: Arc<dyn Plugins>, end: CancellationToken) {
         let mut sums = Sums::default();
         // The first export comes early, when most outboxes have just been opened.
         let mut pause = EXPORT_EVERY / 5;
@@ -166,7 +162,7 @@ fn add_topic(sum: &mut TopicStats, stats: &TopicStats) {
 }
 
 impl Sums {
-    fn export(&self, handlers: &dyn Handlers) {
+    fn export(&self, handlers: &dyn Plugins) {
         let mut topics = HashSet::new();
         for (outbox, sum) in &self.0 {
             gauge!("outboxd_outboxes", "outbox" => outbox.clone(), "state" => "up").set(sum.up);
@@ -200,29 +196,16 @@ impl Sums {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use outboxd_base::handler::Route;
+
     use outboxd_core::{Lane, Order, Reason, Settlement, Transition};
-    use outboxd_store::Shortcuts as _;
-    use outboxd_store::{
-        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, new_endpoint_secret,
-    };
+    use outboxd_fakes::Shortcuts as _;
+    use outboxd_fakes::{MemoryMessage, MemoryStore, NoPlugins};
+    use outboxd_store::{NewEndpoint, OutboxEndpoints as _, new_endpoint_secret};
     use tokio::time::Instant;
 
     use super::super::gauges::{Gauges, count_until};
     use super::super::labels::OUTBOX_LABELS_MAX;
     use super::*;
-
-    struct NoPlugins;
-
-    impl Handlers for NoPlugins {
-        fn route(&self, _: &str) -> Option<Route> {
-            None
-        }
-
-        fn plugins(&self) -> usize {
-            0
-        }
-    }
 
     fn with_pending(pending: u64) -> Option<Figures> {
         let topics = vec![TopicStats { topic: "a".into(), pending, ..TopicStats::default() }];
@@ -283,7 +266,7 @@ mod tests {
         tokio::spawn(count_until(
             store.clone(),
             store,
-            Arc::new(NoPlugins),
+            outboxd_fakes::plugins(Arc::new(outboxd_fakes::NoPlugins)),
             snapshot,
             recent.waits.clone(),
             Gauges::Fleet,
@@ -294,7 +277,9 @@ mod tests {
 
         fleet.add_up(&mut sums);
         let recorder = PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || sums.export(&NoPlugins));
+        metrics::with_local_recorder(&recorder, || {
+            sums.export(&*outboxd_fakes::plugins(Arc::new(NoPlugins)))
+        });
         let rendered = recorder.handle().render();
         for line in [
             r#"outboxd_oldest_waiting_seconds{outbox="eu",topic="hooks/@endpoints",cause="failure"} 300"#,
@@ -317,7 +302,9 @@ mod tests {
 
         fleet.add_up(&mut sums);
         let recorder = PrometheusBuilder::new().build_recorder();
-        metrics::with_local_recorder(&recorder, || sums.export(&NoPlugins));
+        metrics::with_local_recorder(&recorder, || {
+            sums.export(&*outboxd_fakes::plugins(Arc::new(NoPlugins)))
+        });
 
         let rendered = recorder.handle().render();
         for line in [

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::plugins::Plugins;
 use outboxd_core::{CopyTopic, Order};
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{EndpointState, OutboxAdmin, OutboxError, Period, TopicStats};
@@ -18,7 +18,7 @@ const READ_EVERY: Duration = Duration::from_secs(15);
 pub(super) struct FlowReader {
     pub store: Arc<dyn OutboxAdmin>,
     pub outbox: Arc<dyn DeliveryStore>,
-    pub handlers: Arc<dyn Handlers>,
+    pub handlers: Arc<dyn Plugins>,
     pub waits: Arc<LatestWaits>,
     pub next_read: Instant,
     /// Whether the answers can change although nothing happens in the outbox.
@@ -67,7 +67,7 @@ impl FlowReader {
     /// Returns the age of the oldest message that waits for nothing but its turn.
     async fn lag(&self, stats: &TopicStats) -> Result<Duration, OutboxError> {
         let ages = self.waits.lock().ages(&stats.topic);
-        let route = adapt(self.handlers.clone()).route(&stats.topic);
+        let route = self.handlers.route(&stats.topic);
         let mut due = Duration::from_millis(stats.oldest_due_ms.unwrap_or(0));
         // While the other servers get their messages, those that are held back may be for one.
         if ages.held_back >= TRACKED_FROM

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use metrics::{Label, gauge};
-use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
+use outboxd_base::plugins::Plugins;
 use outboxd_core::TOPIC_LABELS_MAX;
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{DueTopic, Listening, OutboxAdmin, SnapshotHolder, TopicStats};
@@ -100,7 +100,7 @@ impl Snapshot {
 pub async fn watch_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn DeliveryStore>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     latest: Arc<ArcSwap<Snapshot>>,
     gauges: Gauges,
     cadence: Cadence,
@@ -114,7 +114,7 @@ pub async fn watch_until(
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn DeliveryStore>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     latest: Arc<ArcSwap<Snapshot>>,
     waits: Arc<LatestWaits>,
     gauges: Gauges,
@@ -197,7 +197,7 @@ fn delay_after_count(took: Duration) -> Duration {
 struct Poller {
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn DeliveryStore>,
-    handlers: Arc<dyn Handlers>,
+    handlers: Arc<dyn Plugins>,
     latest: Arc<ArcSwap<Snapshot>>,
     waits: Arc<LatestWaits>,
     gauges: Gauges,
@@ -356,7 +356,7 @@ impl Poller {
 
 /// Logs each topic that no plugin of this relay handles. `logged` suppresses repeats until the
 /// topic has a plugin.
-pub fn tell_unrouted(topics: &[TopicStats], handlers: &dyn Handlers, logged: &mut HashSet<String>) {
+pub fn tell_unrouted(topics: &[TopicStats], handlers: &dyn Plugins, logged: &mut HashSet<String>) {
     if handlers.is_loading() {
         return;
     }
@@ -424,7 +424,7 @@ fn export_lag(topics: &[TopicStats], exported: &mut HashSet<String>) {
 }
 
 /// Sets the gauges of every topic that has any. Those of a topic without messages go to 0.
-fn export_topics(topics: &[TopicStats], handlers: &dyn Handlers, exported: &mut HashSet<String>) {
+fn export_topics(topics: &[TopicStats], handlers: &dyn Plugins, exported: &mut HashSet<String>) {
     add_exported(topics.iter().map(|topic| &*topic.topic), exported);
     for name in exported.iter() {
         let empty = TopicStats::default();
@@ -462,7 +462,7 @@ pub(super) fn export_topic_lag(labels: &[Label], stats: &TopicStats) {
         .set(stats.oldest_due_ms.unwrap_or(0) as f64 / 1000.0);
 }
 
-pub(super) fn export_parked(topic: &str, handlers: &dyn Handlers) {
+pub(super) fn export_parked(topic: &str, handlers: &dyn Plugins) {
     let parked = handlers.route(topic).is_some_and(|route| route.is_parked());
     gauge!("outboxd_topics_parked", "topic" => topic.to_owned()).set(f64::from(u8::from(parked)));
 }

@@ -23,7 +23,7 @@ pub struct MeteredHandlers {
 }
 
 impl MeteredHandlers {
-    pub(crate) fn around(inner: Arc<dyn Plugins>) -> Self {
+    pub(crate) fn new(inner: Arc<dyn Plugins>) -> Self {
         MeteredHandlers { inner, times: Arc::default() }
     }
 }

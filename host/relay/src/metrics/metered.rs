@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
 use outboxd_core::{
-    Checkpoint, Claim, Held, KeyPauseCause, Lane, LeaseStatus, Reason, Settlement, Transition,
+    Checkpoint, Claim, KeyPauseCause, Lane, Held, LeaseStatus, Reason, Settlement, Transition,
     one_line,
 };
 use outboxd_store::delivery::{
@@ -206,7 +206,11 @@ impl DeliveryStore for Metered {
         due
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.inner.renew(held, lease).await
     }
 
@@ -311,9 +315,9 @@ impl DeliveryStore for Metered {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use outboxd_core::{Claim, KeyPause, Order};
-    use outboxd_store::Shortcuts as _;
+    use outboxd_fakes::Shortcuts as _;
+    use outboxd_fakes::{MemoryMessage, MemoryStore};
     use outboxd_store::delivery::DeliveryStore as _;
-    use outboxd_store::{MemoryMessage, MemoryStore};
 
     use outboxd_core::{KeyPauseCause, Lane, Reason, Settlement, Transition};
     use std::sync::Arc;

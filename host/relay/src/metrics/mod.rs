@@ -32,7 +32,6 @@ pub use gauges::{Gauges, Snapshot, count_until, export_database_up, tell_unroute
 pub use handlers::MeteredHandlers;
 pub use limits::export_limits_until;
 pub use metered::Metered;
-pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;
 pub use recent::{Failure, Recent};
 pub use rollups::Tallying;
 pub use waits::LatestWaits;

@@ -50,9 +50,6 @@ pub struct Tallying {
     missing: Mutex<Option<(Instant, OutboxError)>>,
 }
 
-/// Earlier releases of this type were `UnwindSafe`, and Tokio's mutex would take that away.
-impl std::panic::UnwindSafe for Tallying {}
-
 /// The counts since the last write, by topic and cause.
 #[derive(Default)]
 struct Unwritten {

@@ -22,7 +22,6 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttp
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
-use outboxd_base::handler::{Handlers, adapt};
 use outboxd_base::plugins::{
     CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route,
 };
@@ -77,8 +76,8 @@ impl Traces {
     }
 
     /// Wraps `handlers`, so that each attempt has a span.
-    pub fn around(&self, handlers: Arc<dyn Handlers>) -> Arc<dyn Handlers> {
-        Arc::new(TracedHandlers { inner: adapt(handlers), tracer: self.0.tracer(SCOPE) })
+    pub fn around(&self, handlers: Arc<dyn Plugins>) -> Arc<dyn Plugins> {
+        Arc::new(TracedHandlers { inner: handlers, tracer: self.0.tracer(SCOPE) })
     }
 
     /// Sends the last spans, within `at_most`.
@@ -161,17 +160,16 @@ impl Handler for TracedHandler {
             span.set_attribute(KeyValue::new("outboxd.outcome", "held-back"));
             return result;
         }
-        let handled = &mut result.handled;
 
-        let (outcome, error) = name_and_error(&handled.outcome);
+        let (outcome, error) = name_and_error(&result.outcome);
         span.set_attribute(KeyValue::new("outboxd.outcome", outcome));
-        if let Some(status) = handled.http_status {
+        if let Some(status) = result.http_status {
             span.set_attribute(KeyValue::new("http.response.status_code", i64::from(status)));
         }
         if let Some(error) = error {
             span.set_status(Status::error(error.to_owned()));
             // The clues go into the message's history, so an operator can find the failure's trace.
-            handled.clues.get_or_insert_default().trace_id =
+            result.clues.get_or_insert_default().trace_id =
                 Some(span.span_context().trace_id().to_string());
         }
         span.end();

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use outboxd_brokers::{Route, open_connection};
+use outboxd_brokers::{Route, connect};
 use outboxd_egress::BrokerTarget;
 use outboxd_store::Finding;
 
 use super::manifests::PluginFolder;
-use crate::config::Config;
+use outboxd_config::Config;
 
 const CHECK: &str = "broker";
 
 pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
-    let routes = crate::daemon::broker_routes(config, &[]);
+    let routes = outboxd_daemon::broker_routes(config, &[]);
     let mut findings = join_all(routes.iter().map(|(name, route)| check_broker(name, route))).await;
     let granted: BTreeSet<&str> = folder
         .plugins
@@ -33,7 +33,7 @@ pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
 
 async fn check_broker(name: &str, route: &Route) -> Finding {
     let broker = format!("{name} ({})", route.options.url());
-    match open_connection(route).await {
+    match connect(route).await {
         Ok(connection) => match route.within_limit(connection.probe()).await {
             Ok(()) => {
                 Finding::ok(CHECK, format!("{broker} is reachable and accepts the connection"))

@@ -12,7 +12,7 @@ use outboxd_store::{
 
 use super::manifests::PluginFolder;
 use super::{retention, schedules};
-use crate::config::Config;
+use outboxd_config::Config;
 
 /// Runs the store's own checks of the database and its schema, and then checks the outbox's
 /// content. `features` are those that the role needs privileges for. A session that holds a

@@ -11,10 +11,8 @@ use outboxd_plugin::{ENGINE_NAME, ENGINE_VERSION, Watch};
 use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
-use crate::cli::output::shell_quote;
-
 use super::manifests::PluginFolder;
-use crate::config::Config;
+use outboxd_config::Config;
 
 const STICKY_BIT: u32 = 0o1000;
 
@@ -59,7 +57,8 @@ fn check_permissions(dir: &Path) -> Finding {
             format!("{plugin_count} plugins in {dir:?}, only their owner may write"),
         );
     };
-    let path = shell_quote(&path.to_string_lossy());
+    let path = path.to_string_lossy();
+    let path = shlex::try_quote(&path).unwrap_or_default();
     let found = format!("{path} may be written by {}", who.name());
     match who {
         Writer::Everybody => {

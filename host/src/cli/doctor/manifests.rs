@@ -9,16 +9,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use outboxd_admin::operations::copies;
-use outboxd_admin::operations::event_types::PluginTypes;
 use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
-use outboxd_files::manifest::{ManifestExtras, inserting_key};
-use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
+use outboxd_plugin::{Flaw, Manifest, ManifestFile};
 use outboxd_store::{Feature, Finding, OutboxAdmin, OutboxError, TopicStats, Verdict};
 
-use crate::config::{Config, LimitConfig, OutboxConfig};
+use outboxd_config::{Config, LimitConfig, OutboxConfig};
 
 /// The most findings about orphaned copies, with one for each topic.
 const ORPHANS_MAX: usize = 20;
@@ -29,8 +27,6 @@ pub struct PluginFolder {
     pub plugins: Vec<Manifest>,
     /// Which messages each plugin gets, in the same order as `plugins`.
     pub routing: Vec<outboxd_core::Routing>,
-    /// The event types that each plugin handles.
-    pub types: PluginTypes,
     /// The first manifest key that requires the privilege to insert messages, if there is one.
     pub inserting_key: Option<&'static str>,
     /// The names of the shared limits that the plugins use.
@@ -43,16 +39,13 @@ pub struct PluginFolder {
 
 impl PluginFolder {
     pub fn read(config: &Config) -> PluginFolder {
-        let rules =
-            ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
+        let rules = config.manifest_rules();
         let entries = fs::read_dir(&config.plugins).into_iter().flatten();
         let mut paths: Vec<PathBuf> =
             entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
         paths.sort();
         let mut plugins = Vec::new();
         let mut routing = Vec::new();
-        // For each plugin's name, the keys of its manifest that `Manifest` has no field for.
-        let mut extras = BTreeMap::new();
         let mut first_inserting_key: Option<&'static str> = None;
         for component in paths.iter().filter(|path| outboxd_plugin::is_plugin(path)) {
             let Some(name) = component.file_stem().and_then(|stem| stem.to_str()) else { continue };
@@ -68,24 +61,22 @@ impl PluginFolder {
                 Ok(String::new())
             };
             let Ok(text) = text else { continue };
-            let Ok(manifest) = rules.parse_for(name, &text, &config.secrets) else { continue };
-            let own_extras = ManifestExtras::of(&text);
-            routing.push(manifest.routing(name, &own_extras));
-            first_inserting_key = first_inserting_key.or(inserting_key(&manifest, &text));
-            extras.insert(name, own_extras);
+            let Ok(manifest) = rules.parse(name, &text) else { continue };
+
+            routing.push(manifest.routing(name));
+            first_inserting_key = first_inserting_key.or(manifest.inserts_by());
             plugins.push(manifest);
         }
-        let types = PluginTypes::new(routing.clone(), |name| extras.get(name)?.event_types.clone());
-        let shared_limits = extras.into_values().filter_map(|extras| extras.shared_limit).collect();
+        let shared_limits =
+            plugins.iter().filter_map(|plugin| plugin.shared_limit.clone()).collect();
         // A foreign file is a TOML file of some other program.
         let files = paths
             .iter()
-            .filter_map(|path| rules.read_for(path, &config.secrets))
+            .filter_map(|path| rules.read(path))
             .filter(|file| file.flaw != Some(Flaw::Foreign));
         PluginFolder {
             plugins,
             routing,
-            types,
             inserting_key: first_inserting_key,
             shared_limits,
             files: files.collect(),

@@ -29,8 +29,8 @@ use super::args::DoctorArgs;
 use super::options::Global;
 use super::output;
 use super::settings;
-use crate::config::WrongSettings;
-use crate::config::{Overrides, Purpose, Settings};
+use outboxd_config::WrongSettings;
+use outboxd_config::{Overrides, Purpose};
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
@@ -40,8 +40,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         ..Overrides::default()
     };
     // `Purpose::Outbox` tolerates secrets without a value, so that the checks can still run.
-    let Settings { config, limits, threads, .. } =
-        settings::load_all(global, overrides(), Purpose::Outbox)?;
+    let config = settings::load(global, overrides(), Purpose::Outbox)?;
     let folder = PluginFolder::read(&config);
     // With several outboxes, a finding names the one that it is about. Others have an empty name.
     let unnamed = |item| Named { outbox: String::new(), item };
@@ -50,18 +49,19 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     let mut findings = vec![unnamed(check_configuration(run_error))];
     let has_single_database = config.outboxes.is_empty();
     if has_single_database {
-        let options = crate::daemon::store_options(&config)?;
+        let options = outboxd_daemon::store_options(&config)?;
         // These are the features that the plugins use, such as schedules. Each needs privileges.
-        let features = folder.features(&config.single_outbox(), &limits);
+        let features = folder.features(&config.single_outbox(), &config.limits);
         let database_findings =
             database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
         findings.extend(database_findings.into_iter().map(unnamed));
     } else {
-        findings
-            .extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
+        findings.extend(
+            outboxes::examine(global, &config, &config.limits, &folder, args.snapshot_max).await?,
+        );
     }
     findings.extend(host::examine(&config, &folder).into_iter().map(unnamed));
-    findings.extend(machine::examine(&config, threads).into_iter().map(unnamed));
+    findings.extend(machine::examine(&config).into_iter().map(unnamed));
     findings.extend(proxy::examine(&config, &folder).await.map(unnamed));
     findings
         .extend(credentials::examine(&config.credentials, &folder).await.into_iter().map(unnamed));

@@ -15,8 +15,8 @@ use super::manifests::PluginFolder;
 use crate::cli::change::ChangeGuard;
 use crate::cli::options::Global;
 use crate::cli::outbox;
-use crate::config::{Cluster, Config, LimitConfig, OutboxConfig, OutboxSource};
-use crate::daemon::outbox_options;
+use outboxd_config::{Cluster, Config, LimitConfig, OutboxConfig, OutboxSource};
+use outboxd_daemon::outbox_options;
 
 const CHECK: &str = "outbox";
 

@@ -10,8 +10,8 @@ use outboxd_plugin::Manifest;
 use outboxd_store::Finding;
 
 use super::manifests::PluginFolder;
-use crate::config::Config;
-use crate::process::proxy;
+use outboxd_config::Config;
+use outboxd_daemon::process::proxy;
 
 const CHECK: &str = "proxy";
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@ use outboxd_store::Finding;
 use serde_json::Value;
 
 use crate::cli::relay_api;
-use crate::config::Config;
+use outboxd_config::Config;
 
 pub const CHECK: &str = "relay";
 
@@ -45,7 +45,7 @@ fn list(problems: &[Value], known: &[&Finding], details: &str) -> Vec<Finding> {
     let mut findings = Vec::from_iter(new.iter().take(PROBLEMS_MAX).map(|problem| {
         let urgency = if problem["severity"] == "page" { "urgent: " } else { "" };
         let outbox = problem["outbox"].as_str().map(|name| format!("{name}: ")).unwrap_or_default();
-        // Some next steps name this command, and earlier versions send none.
+        // Some next steps name this command.
         let advice = Some(field(problem, "next_step"))
             .filter(|step| !step.is_empty() && !step.contains("outboxd doctor"))
             .unwrap_or_else(|| format!("see the log and {details}"));

@@ -26,7 +26,7 @@ use super::bundle::{self, Form};
 use super::templates;
 use crate::cli::options::Global;
 use crate::cli::{output, settings};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// The version of `wit/v1`.
 const NEWEST_VERSION: &str = "1.3.0";

@@ -14,7 +14,7 @@ use outboxd_files::{COMPONENT_BYTES_MAX, ENGINE, Executable, with_code};
 use outboxd_plugin::{Bundle, EngineState, PluginOptions, Pooling, SandboxOptions, error_chain};
 use wasmtime_wizer::{ComponentInstanceState, Wizer};
 
-use crate::config::Config;
+use outboxd_config::Config;
 
 /// How the bundle gets into the component.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub async fn component_of(
     };
     let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let bundle = Bundle { file, source: source.into(), source_map };
-    let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, vec![]);
+    let PluginOptions { cache_dir, sandbox, .. } = outboxd_daemon::plugin_options(config, vec![]);
     let options =
         SandboxOptions { slots: 1, pooling: Pooling::Off, memory_total_max: None, ..sandbox };
     let component = match form {

@@ -11,7 +11,7 @@ use tracing::subscriber::NoSubscriber;
 
 use crate::cli::options::Global;
 use crate::cli::{output, settings};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()> {
     let FolderCheck { plugins, errors, warnings, .. } = load(global, dir).await?;
@@ -40,7 +40,7 @@ pub async fn errors(global: &Global, dir: &Path) -> anyhow::Result<Vec<String>> 
 async fn load(global: &Global, dir: &Path) -> anyhow::Result<FolderCheck> {
     let config = settings::load_for_checks(global)?;
     let mut options =
-        PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
+        PluginOptions { dir: dir.into(), ..outboxd_daemon::plugin_options(&config, vec![]) };
     options.sandbox.pooling = Pooling::Off;
     // Logging is turned off, because it would repeat each finding that is returned.
     let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;

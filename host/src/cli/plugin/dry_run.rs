@@ -5,7 +5,7 @@
 
 use anyhow::bail;
 use outboxd_admin::operations::dry_run::{
-    DryRun, ResponseSource, Tried, choose_by, summary, try_with_record,
+    DryRun, ResponseSource, Tried, choose, summary, try_with_record,
 };
 use outboxd_core::one_line;
 
@@ -15,7 +15,7 @@ use crate::cli::filters::full_ids;
 use crate::cli::options::Global;
 use crate::cli::settings;
 use crate::cli::{outbox, output, responses, user};
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     // Dead letters are the default, except when `--against` compares two plugin versions.
@@ -49,7 +49,7 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     let mut ids = full_ids(&*store, &args.ids).await?;
     if ids.is_empty() {
         // Ask for one more than the limit, to find out whether more messages match.
-        ids = choose_by(&*store, &plugin, filter, args.limit as usize + 1).await?;
+        ids = choose(&*store, &plugin, filter, args.limit as usize + 1).await?;
         if ids.len() > args.limit as usize {
             ids.pop();
             output::note(&format!(

@@ -21,7 +21,7 @@ use super::args::InvokeArgs;
 use crate::cli::options::Global;
 use crate::cli::output;
 use crate::cli::settings;
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// Delivers one message with a component. Its requests are really sent, and its log lines go to
 /// stderr.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::cli::options::Global;
 use crate::cli::settings;
 use crate::cli::{output, relay_api};
-use crate::config::{Overrides, Purpose};
+use outboxd_config::{Overrides, Purpose};
 
 /// Timeout for the relay's response.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -29,13 +29,12 @@ pub use args::{ListArgs, PluginCommand};
 pub use new_source::EDITOR_FILES;
 
 use super::options::Global;
-use crate::config::WrongSettings;
-use crate::config::{Config, OutboxConfig};
+use outboxd_config::WrongSettings;
+use outboxd_config::{Config, OutboxConfig};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::HostPattern;
 use outboxd_plugin::{
-    Content, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, TestCase, read_one,
-    read_test_cases,
+    Content, OnePlugin, PluginOptions, SandboxOptions, TestCase, read_one, read_test_cases,
 };
 use outboxd_store::{Notify, Store, StoreOptions};
 
@@ -105,17 +104,15 @@ async fn load_content(
 ) -> anyhow::Result<OnePlugin> {
     let manifest_file = file.with_extension("toml").display().to_string();
     let text = content.manifest.as_deref().unwrap_or_default();
-    let rules =
-        ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
-    let mut manifest =
-        rules.parse_with(&manifest_file, name, text, &config.secrets).map_err(WrongSettings)?;
+    let rules = config.manifest_rules();
+    let mut manifest = rules.parse_with(&manifest_file, name, text).map_err(WrongSettings)?;
     manifest
         .warnings()
         .iter()
         .for_each(|warning| super::output::note(&format!("{manifest_file} {warning}")));
     manifest.grants.hosts.extend(allow);
     let PluginOptions { cache_dir, sandbox, .. } =
-        crate::daemon::plugin_options(config, relay_addresses(config).await);
+        outboxd_daemon::plugin_options(config, relay_addresses(config).await);
     let secrets = match absent {
         AbsentSecrets::Missing => sandbox.secrets.clone(),
         AbsentSecrets::Replaced => sandbox.secrets.with_stand_ins(manifest.grants.secrets.keys()),
@@ -145,7 +142,7 @@ async fn relay_addresses(config: &Config) -> Vec<SocketAddr> {
         // so the table's name doesn't matter.
         let outbox = OutboxConfig { table: "outbox".into(), ..outbox };
         if !matches!(DatabaseKind::of(&outbox.database), Ok(DatabaseKind::Sqlite))
-            && let Ok(options) = crate::daemon::outbox_options(config, &outbox)
+            && let Ok(options) = outboxd_daemon::outbox_options(config, &outbox)
             && let Ok(store) =
                 Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await
         {

@@ -11,7 +11,7 @@ use outboxd_files::is_source;
 use super::args::Lang;
 use super::{new_source, templates};
 use crate::cli::output;
-use crate::config::WrongSettings;
+use outboxd_config::WrongSettings;
 
 /// `name` is the path of a source file, or the name of a project in `lang`.
 pub fn new(name: &str, lang: Option<Lang>) -> anyhow::Result<()> {

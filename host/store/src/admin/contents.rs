@@ -6,15 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::MessageId;
-use outboxd_core::transcript::Transcript;
-use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::{
-    Changed, Finished, HistoryEntry, Listed, OutboxError, RecipientSearch, Scanned, Search,
-};
+use crate::{Changed, Finished, HistoryEntry, OutboxError};
 
-/// The operations behind searches by payload field and by recipient, payload repairs, retention
+/// The operations behind searches by payload field, payload repairs, retention
 /// rules and erasure.
 #[async_trait]
 pub trait OutboxContents: Send + Sync {
@@ -37,28 +33,7 @@ pub trait OutboxContents: Send + Sync {
     async fn histories(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, OutboxError>;
-
-    /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
-    /// that also match `recipients`, the filter on plugins and endpoints. Call
-    /// [`RecipientSearch::scan`] instead, because it works with every store.
-    async fn scan_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<Scanned, OutboxError>;
-
-    /// Like `scan_recipients`, but also loads the matches, so that they can be grouped by cause.
-    /// Call [`RecipientSearch::scan_failures`] instead.
-    async fn scan_failed_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), OutboxError>;
+    ) -> Result<BTreeMap<MessageId, Vec<HistoryEntry>>, OutboxError>;
 
     /// Finds the copies of `originals`. It examines only the first `window` messages whose IDs are
     /// in the range `among`.
@@ -97,19 +72,6 @@ pub trait OutboxContents: Send + Sync {
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), OutboxError>;
 }
 
-/// A history entry, with the fields that the released [`HistoryEntry`] lacks.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct EntryDetails {
-    #[serde(flatten)]
-    pub entry: HistoryEntry,
-    /// The number of copies, if this attempt only fanned the message out.
-    pub copies: Option<u32>,
-    pub log: Option<String>,
-    /// The transcript in its compact stored form. See [`Transcript::expand`].
-    #[serde(flatten)]
-    pub transcript: Transcript,
-}
-
 /// What a retention rule needs to know about a message.
 #[derive(Clone, Debug)]
 pub struct FinishedMessage {
@@ -118,7 +80,7 @@ pub struct FinishedMessage {
     pub topic: String,
     pub age: Duration,
     /// When it finished, in the database's own unit. The next page continues from this time.
-    pub(crate) position: i64,
+    pub position: i64,
 }
 
 /// Data that was derived from erased messages and is stored elsewhere, so it has to be erased

@@ -1,22 +1,21 @@
 //! The store's interface for operators: searches, bulk changes, purging, rollups and the audit log.
 //!
-//! This module has the traits and their types. `database/` implements them for the three databases,
-//! and `memory/` for tests.
+//! This module has the traits and their types. `database/` implements them for the three databases.
 //!
 //! To *stamp* an outbox is to mark it with its environment. No method has a default, or a wrapper
 //! could turn a feature off by leaving it out.
 
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
-pub(crate) mod needle;
+pub mod needle;
 pub(crate) mod purge;
 pub(crate) mod recipient_search;
-pub(crate) mod record_rows;
+pub mod record_rows;
 pub(crate) mod records;
 pub(crate) mod replay;
 pub(crate) mod rollups;
 mod selection;
-pub(crate) mod waits;
+pub mod waits;
 pub(crate) mod whole_words;
 
 use std::str::FromStr;
@@ -26,15 +25,16 @@ use crate::{
     OutboxContents, OutboxDeploys, OutboxEndpoints, OutboxLimits, OutboxReplay, OutboxSchedules,
 };
 use async_trait::async_trait;
+use outboxd_core::transcript::Transcript;
 use outboxd_core::{MessageId, State, binary};
 pub use selection::{Operation, Selection};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::from_row::from_row;
 use crate::{OutboxError, OutboxRecords};
 
 /// The largest payload that [`OutboxAdmin::show`] loads. Bytes.
-pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
+pub const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
 
 /// The operations that operators perform on the outbox, such as inspecting, redriving, purging and
 /// pausing.
@@ -271,7 +271,7 @@ pub enum Changed {
 }
 
 impl Changed {
-    pub(crate) fn from_rows(rows: u64) -> Self {
+    pub fn from_rows(rows: u64) -> Self {
         if rows > 0 { Changed::Yes } else { Changed::No }
     }
 }
@@ -433,7 +433,7 @@ impl MessageDetail {
 
     /// Fills in the payload's fields from its stored form, which is `None` if it was not loaded.
     /// `payload_bytes` must be the stored size. A payload of more than `bytes_max` is left out.
-    pub(crate) fn with_payload(mut self, stored: Option<Vec<u8>>, bytes_max: u64) -> MessageDetail {
+    pub fn with_payload(mut self, stored: Option<Vec<u8>>, bytes_max: u64) -> MessageDetail {
         let header = self.headers.get(binary::CONTENT_TYPE_HEADER);
         self.content_type =
             header.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
@@ -462,7 +462,7 @@ impl MessageDetail {
 }
 
 /// One delivery attempt.
-#[derive(Clone, Debug, Default, Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct HistoryEntry {
     /// When the attempt ended: milliseconds since the epoch, on the database's clock.
     pub at_ms: i64,
@@ -489,6 +489,28 @@ pub struct HistoryEntry {
     pub unanswered: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace_id: Option<String>,
+    /// The number of copies, if this attempt only fanned the message out.
+    #[serde(skip_serializing)]
+    pub copies: Option<u32>,
+    /// The last lines that the handler has logged.
+    #[serde(skip_serializing)]
+    pub log: Option<String>,
+    /// The transcript in its compact stored form. See [`Transcript::expand`].
+    #[serde(skip)]
+    pub transcript: Transcript,
+}
+
+impl HistoryEntry {
+    /// Parses a stored history. It may have been edited by hand, so invalid entries are skipped.
+    pub(crate) fn parse_all(history: &str) -> Vec<HistoryEntry> {
+        let entries: Vec<serde_json::Value> = serde_json::from_str(history).unwrap_or_default();
+        // The transcript's fields are stored beside the entry's own.
+        let parse = |stored| {
+            let transcript = Transcript::deserialize(stored).unwrap_or_default();
+            Some(HistoryEntry { transcript, ..HistoryEntry::deserialize(stored).ok()? })
+        };
+        entries.iter().filter_map(parse).collect()
+    }
 }
 
 /// A topic whose due messages wait only for a per-key rate limit.

@@ -17,15 +17,15 @@ const REPLACEMENTS_MAX: usize = 120;
 
 /// The text to search for.
 #[derive(Debug, Default)]
-pub(crate) struct Needle {
+pub struct Needle {
     /// The text in lower case.
-    pub(crate) text: String,
+    pub text: String,
     /// The `[from, to]` pairs that normalize a message before it is compared with `text`.
-    pub(crate) replacements: Vec<[String; 2]>,
+    pub replacements: Vec<[String; 2]>,
 }
 
 impl Needle {
-    pub(crate) fn new(typed: &str) -> Needle {
+    pub fn new(typed: &str) -> Needle {
         // A text with a backslash is probably copied from the stored JSON, escapes included, so the
         // message's escapes have to stay as they are.
         let with_escapes = !typed.contains('\\');
@@ -69,7 +69,7 @@ impl Needle {
     }
 
     /// Searches `haystack` in the same way as the SQL statements.
-    pub(crate) fn is_in(&self, haystack: &str) -> bool {
+    pub fn is_in(&self, haystack: &str) -> bool {
         self.normalize(haystack).contains(&self.text)
     }
 

@@ -1,13 +1,12 @@
-//! Extends a search with filters on recipients.
+//! A search's filters on recipients.
 //!
 //! Operators think of an *event* and its *recipients*. In the table, the event is the message that
 //! a producer published, and fan-out makes a copy of it for each subscriber or endpoint. A copy has
-//! its own topic, and an endpoint's copy also has its own key. The released [`Search`] only
-//! compares each row's own columns and cannot grow, so these filters are a separate type.
+//! its own topic, and an endpoint's copy also has its own key.
 
 use outboxd_core::{State, TopicPattern};
 
-use crate::{Listed, OutboxAdmin, OutboxError, Scanned, Search};
+use crate::Search;
 
 /// The filters on recipients. The default adds nothing to a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,28 +33,6 @@ pub enum Copies {
 }
 
 impl RecipientSearch {
-    /// Examines `window` rows, and returns at most `limit` that match `search` and these filters.
-    pub async fn scan(
-        &self,
-        store: &dyn OutboxAdmin,
-        search: &Search,
-        window: u32,
-        limit: u32,
-    ) -> Result<Scanned, OutboxError> {
-        store.scan_recipients(search, self, window, limit).await
-    }
-
-    /// The same for [`crate::OutboxRecords::scan_failures`].
-    pub async fn scan_failures(
-        &self,
-        store: &dyn OutboxAdmin,
-        search: &Search,
-        window: u32,
-        limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
-        store.scan_failed_recipients(search, self, window, limit).await
-    }
-
     /// Whether it restricts the search to certain plugins or endpoints.
     pub fn narrows(&self) -> bool {
         !self.topics.is_empty() || !self.endpoints.is_empty()
@@ -79,7 +56,7 @@ impl RecipientSearch {
     }
 
     /// The states in which a copy matches by its event.
-    pub(crate) fn states_of_copies(&self) -> Vec<&'static str> {
+    pub fn states_of_copies(&self) -> Vec<&'static str> {
         let matches = |state: &State| match self.copies {
             Copies::None => false,
             Copies::Undelivered => *state != State::Delivered,

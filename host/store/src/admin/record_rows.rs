@@ -12,7 +12,7 @@ use crate::{Intervention, Listed, MessageStatus, Scanned, Tallies, Tally};
 /// to `limit` matches. Each row has an ID, its position among those messages, and whether it
 /// matches. Besides the matches, the statement returns the window's last row, and the next row if
 /// there is one, which shows that the search can continue.
-pub(crate) fn read_scan(
+pub fn read_scan(
     rows: impl IntoIterator<Item = (Uuid, i64, bool)>,
     window: u32,
     limit: u32,
@@ -111,7 +111,7 @@ impl From<AuditEntryRow> for Intervention {
 /// the current time slot.
 pub(crate) type RollupRow = (i64, Option<Text>, Text, i64, i64, i64);
 
-pub(crate) fn rollups(rows: Vec<RollupRow>) -> Tallies {
+pub fn rollups(rows: Vec<RollupRow>) -> Tallies {
     let mut rollups = Tallies::default();
     for (slot, topic, Text(cause), delivered, failed, waited_ms) in rows {
         match topic {

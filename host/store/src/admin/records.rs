@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use crate::RecipientSearch;
 use async_trait::async_trait;
 use outboxd_core::{
     CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State,
@@ -104,6 +105,7 @@ pub struct Search {
     pub not_due: bool,
     /// Starts at the least ID instead of the greatest.
     pub oldest_first: bool,
+    pub recipients: RecipientSearch,
 }
 
 impl Default for Search {
@@ -121,6 +123,7 @@ impl Default for Search {
             failed: false,
             not_due: false,
             oldest_first: false,
+            recipients: RecipientSearch::default(),
         }
     }
 }
@@ -137,7 +140,7 @@ impl Search {
 
     /// Whether the scope covers most of the table. The window is then read by the primary key, and
     /// contains messages of every state.
-    pub(crate) fn is_wide(&self) -> bool {
+    pub fn is_wide(&self) -> bool {
         self.takes(State::Delivered) && self.time_ms == Search::ALWAYS
     }
 
@@ -145,11 +148,11 @@ impl Search {
         State::ALL.into_iter().filter(|state| self.takes(*state)).map(State::as_str).collect()
     }
 
-    pub(crate) fn reason_names(&self) -> Vec<&'static str> {
+    pub fn reason_names(&self) -> Vec<&'static str> {
         self.reasons.iter().map(|reason| reason.as_str()).collect()
     }
 
-    pub(crate) fn needle(&self) -> Option<Needle> {
+    pub fn needle(&self) -> Option<Needle> {
         self.text.as_deref().map(Needle::new)
     }
 
@@ -221,8 +224,8 @@ impl MessageStatus {
 /// How much of each message's error and payload [`OutboxRecords::listed`] loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    pub(crate) error_chars: i64,
-    pub(crate) payload_chars: i64,
+    pub error_chars: i64,
+    pub payload_chars: i64,
 }
 
 impl Extent {

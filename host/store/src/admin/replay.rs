@@ -116,7 +116,7 @@ from_row! {
     }
 }
 
-pub(crate) fn facts(rows: Vec<FactsRow>) -> Vec<ReplayFacts> {
+pub fn facts(rows: Vec<FactsRow>) -> Vec<ReplayFacts> {
     let decode = |row: FactsRow| {
         let id = MessageId(row.id.0.parse().ok()?);
         Some(ReplayFacts {

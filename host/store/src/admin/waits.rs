@@ -38,7 +38,7 @@ type FailedMessageRow = (i64, Option<Text>, Option<i64>, Option<i64>, bool);
 
 impl FailedMessage {
     /// Reads the result of `failed_messages.sql`. A message that was redriven since is left out.
-    pub(crate) fn from_rows(rows: Vec<FailedMessageRow>) -> Vec<FailedMessage> {
+    pub fn from_rows(rows: Vec<FailedMessageRow>) -> Vec<FailedMessage> {
         let read = |(now_ms, key, failing_since_ms, dead_at_ms, has_queue): FailedMessageRow| {
             let failing_since_ms = failing_since_ms.or(dead_at_ms)?;
             let key = key.map(String::from);
@@ -73,13 +73,13 @@ pub struct EndpointCounts {
 
 type TopicWaitsRow = (Text, Option<i64>, Option<i64>, Option<i64>);
 
-pub(crate) fn duration(ms: i64) -> Duration {
+pub fn duration(ms: i64) -> Duration {
     Duration::from_millis(ms.max(0).unsigned_abs())
 }
 
 impl TopicWaits {
     /// Reads the result of `topic_waits.sql`.
-    pub(crate) fn from_rows(rows: Vec<TopicWaitsRow>) -> Vec<TopicWaits> {
+    pub fn from_rows(rows: Vec<TopicWaitsRow>) -> Vec<TopicWaits> {
         let waits =
             rows.into_iter().map(|(Text(topic), failed_ms, mut held_ms, mut held_back_ms)| {
                 if !counts_held_back_as_due(&topic) {
@@ -95,7 +95,7 @@ impl TopicWaits {
 
 impl KeyWait {
     /// Reads the result of `key_wait.sql`.
-    pub(crate) fn from_rows(mut rows: Vec<(Option<Text>, Option<Text>, i64)>) -> KeyWait {
+    pub fn from_rows(mut rows: Vec<(Option<Text>, Option<Text>, i64)>) -> KeyWait {
         let Some((head, cause, left_ms)) = rows.pop() else { return KeyWait::default() };
         KeyWait {
             head: head.and_then(|head| head.0.parse().ok()).map(MessageId),
@@ -106,7 +106,7 @@ impl KeyWait {
 
 impl EndpointCounts {
     /// Reads the result of `endpoint_counts.sql`.
-    pub(crate) fn from_rows(mut rows: Vec<(i64, i64, i64)>) -> EndpointCounts {
+    pub fn from_rows(mut rows: Vec<(i64, i64, i64)>) -> EndpointCounts {
         let (enabled, all_failing, newly_failing) = rows.pop().unwrap_or_default();
         EndpointCounts {
             healthy: (enabled - all_failing).unsigned_abs(),

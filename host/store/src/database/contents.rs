@@ -18,7 +18,7 @@ use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
 use crate::{
-    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxContents, OutboxError,
+    Changed, Extent, Finished, FinishedMessage, HistoryEntry, Listed, OutboxContents, OutboxError,
     OutboxRecords as _, RecipientSearch, Remnant, Scanned, Search,
 };
 
@@ -50,37 +50,11 @@ impl<D: Database> OutboxContents for D {
     async fn histories(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, OutboxError> {
+    ) -> Result<BTreeMap<MessageId, Vec<HistoryEntry>>, OutboxError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, ids)).await?;
-        rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
-    }
-
-    /// Finds the IDs of the matching messages. `recipients` adds conditions on fan-out's copies.
-    async fn scan_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<Scanned, OutboxError> {
-        Ok(self.scan_window(search, recipients, window, limit).await?)
-    }
-
-    /// Like `scan_recipients`, but also loads each match with its last failure.
-    async fn scan_failed_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
-        // A database that can't do both faster in one statement returns `None`.
-        if let Some(found) = self.scan_with_failures(search, recipients, window, limit).await? {
-            return Ok(found);
-        }
-        let scanned = self.scan_window(search, recipients, window, limit).await?;
-        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
-        Ok((scanned, listed))
+        rows.into_iter()
+            .map(|(id, history)| Ok((message_id(id)?, HistoryEntry::parse_all(&history.0))))
+            .collect()
     }
 
     /// Finds the copies of `originals`, among the messages whose IDs are in the range `among`.
@@ -196,12 +170,6 @@ fn for_state(statement: &Statement, state: Finished) -> Arc<str> {
 
 fn message_id(id: Text) -> Result<MessageId, OutboxError> {
     id.0.uuid().map(MessageId)
-}
-
-/// Parses a history. It may have been edited by hand, so invalid entries are skipped.
-fn entries(history: &str) -> Vec<EntryDetails> {
-    let entries: Vec<Value> = serde_json::from_str(history).unwrap_or_default();
-    entries.into_iter().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
 }
 
 fn finished_message(

@@ -256,7 +256,6 @@ pub(crate) trait Database: Send + Sync {
     async fn scan_window(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Scanned, OutboxError>;
@@ -266,7 +265,6 @@ pub(crate) trait Database: Send + Sync {
     async fn scan_with_failures(
         &self,
         _: &Search,
-        _: &RecipientSearch,
         _window: u32,
         _limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, OutboxError> {

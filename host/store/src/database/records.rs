@@ -11,15 +11,15 @@ use super::{Database, query};
 use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
 use crate::admin::rollups::ROLLUPS_MAX;
 use crate::{
-    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _, OutboxError,
-    OutboxRecords, Period, RecipientSearch, Scanned, Search, Tallies, Tally,
+    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxError, OutboxRecords, Period,
+    Scanned, Search, Tallies, Tally,
 };
 
 #[async_trait]
 impl<D: Database> OutboxRecords for D {
     /// Examines `window` messages, and returns the IDs of at most `limit` that match.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, OutboxError> {
-        Ok(self.scan_window(search, &RecipientSearch::default(), window, limit).await?)
+        Ok(self.scan_window(search, window, limit).await?)
     }
 
     /// Like `scan`, but also loads the matching messages.
@@ -29,7 +29,13 @@ impl<D: Database> OutboxRecords for D {
         window: u32,
         limit: u32,
     ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
-        self.scan_failed_recipients(search, &RecipientSearch::default(), window, limit).await
+        // A database that can't do both faster in one statement returns `None`.
+        if let Some(found) = self.scan_with_failures(search, window, limit).await? {
+            return Ok(found);
+        }
+        let scanned = self.scan_window(search, window, limit).await?;
+        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
+        Ok((scanned, listed))
     }
 
     /// Loads messages for a list. `extent` says how much of each error and payload to load.

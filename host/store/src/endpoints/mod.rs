@@ -9,7 +9,7 @@
 //! A tenant may have only a limited number of endpoints. The column `slot` numbers them up to that
 //! limit, so `unique (tenant, slot)` enforces it at every isolation level, without a lock.
 
-pub(crate) mod rows;
+pub mod rows;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -235,7 +235,7 @@ pub fn new_endpoint_secret() -> String {
 }
 
 impl NewEndpoint {
-    pub(crate) fn check(&self) -> Result<(), OutboxError> {
+    pub fn check(&self) -> Result<(), OutboxError> {
         rules::check_tenant(&self.tenant)
             .and_then(|()| rules::check_url(&self.url))
             .and_then(|()| rules::check_topics(&self.topics))
@@ -246,7 +246,7 @@ impl NewEndpoint {
 }
 
 impl EndpointChange {
-    pub(crate) fn check(&self) -> Result<(), OutboxError> {
+    pub fn check(&self) -> Result<(), OutboxError> {
         let checked = match self {
             EndpointChange::Update { url, topics, headers } => {
                 let url_check = url.as_deref().map_or(Ok(()), rules::check_url);
@@ -267,7 +267,7 @@ impl EndpointChange {
 
 impl Endpoint {
     /// Returns the endpoint's test event, which is the same message that the SQL routines publish.
-    pub(crate) fn test_event(&self) -> Result<Draft, OutboxError> {
+    pub fn test_event(&self) -> Result<Draft, OutboxError> {
         if self.state == EndpointState::Disabled {
             return Err(OutboxError::refused(rules::TEST_WHILE_DISABLED));
         }
@@ -289,7 +289,7 @@ impl Endpoint {
 }
 
 /// Shortens an error or a reason to the single line that is stored.
-pub(crate) fn stored_text(text: &str) -> String {
+pub fn stored_text(text: &str) -> String {
     one_line(text, 255)
 }
 

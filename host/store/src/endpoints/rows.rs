@@ -79,25 +79,25 @@ impl From<EndpointRow> for Endpoint {
 
 from_row! {
     pub(crate) struct RevisionRow {
-        pub(crate) id: Text,
-        pub(crate) revision: i64,
+        pub id: Text,
+        pub revision: i64,
     }
 }
 
 from_row! {
     /// A message's copy for an endpoint.
-    pub(crate) struct CopyRow {
-        pub(crate) id: Text,
-        pub(crate) original_id: Option<Text>,
-        pub(crate) original_topic: Option<Text>,
-        pub(crate) state: Text,
-        pub(crate) attempts: i64,
-        pub(crate) created_at_ms: i64,
-        pub(crate) next_attempt_at_ms: Option<i64>,
+    pub struct CopyRow {
+        pub id: Text,
+        pub original_id: Option<Text>,
+        pub original_topic: Option<Text>,
+        pub state: Text,
+        pub attempts: i64,
+        pub created_at_ms: i64,
+        pub next_attempt_at_ms: Option<i64>,
         /// The last entry of its history, as JSON.
-        pub(crate) last_entry: Option<Text>,
-        pub(crate) reason: Option<Text>,
-        pub(crate) last_error: Option<Text>,
+        pub last_entry: Option<Text>,
+        pub reason: Option<Text>,
+        pub last_error: Option<Text>,
     }
 }
 
@@ -106,7 +106,7 @@ impl From<CopyRow> for EndpointDelivery {
     fn from(row: CopyRow) -> Self {
         let last: Option<HistoryEntry> =
             row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
-        // If the last request got no response, an older relay stored the response to an earlier
+        // If the last request got no response, a stored entry may have the response to an earlier
         // request instead. Ignore that one.
         let has_stale_response =
             last.as_ref().is_some_and(|entry| entry.unanswered && entry.http_status.is_some());

@@ -307,11 +307,10 @@ impl Database for MySql {
     async fn scan_window(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Scanned, OutboxError> {
-        self.scan_by_best_index(search, recipients, window, limit).await
+        self.scan_by_best_index(search, window, limit).await
     }
 
     /// Adds the counts to the current time slot of each chart period, and deletes the time slots

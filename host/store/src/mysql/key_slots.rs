@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{Held, KEY_FAILURES_MAX, Lane, LeaseId, MessageId, Order};
+use outboxd_core::{KEY_FAILURES_MAX, Lane, Held, LeaseId, MessageId, Order};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 //! to poll, renew and settle. Claims are in `claim.rs`.
 //!
 //! `self.claims`, `settles`, `checkpoints` and `admin` are separate groups of connections. `fill!`
-//! writes values into a statement's `?1`, `?2` and so on. A [`Held`] is a message ID with its lease
-//! ID. A *successor* is the next message of an ordered key, which a settle can claim at once.
+//! writes values into a statement's `?1`, `?2` and so on. A *successor* is the next message of an
+//! ordered key, which a settle can claim at once.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Poll;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
@@ -44,7 +44,11 @@ impl DeliveryStore for MySql {
         Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let renew = |(lease_id, ids): (Uuid, Sql)| {
             fill!(self.sql.renew, ids, lease_id, milliseconds(lease))
         };
@@ -315,7 +319,11 @@ impl MySql {
 
     /// Locks the messages whose lease is still held, and runs `writes` for them. It takes one round
     /// trip, unless it must update keys or publish messages.
-    async fn write_if_leased(&self, held: &[Held], writes: Writes) -> Result<Settled, OutboxError> {
+    async fn write_if_leased(
+        &self,
+        held: &[Held],
+        writes: Writes,
+    ) -> Result<Settled, OutboxError> {
         let locks: Vec<Sql> = by_lease(held)
             .map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id))
             .collect();

@@ -9,7 +9,7 @@ use outboxd_core::{State, TopicPattern};
 use super::MySql;
 use super::literal::{Sql, fill, list};
 use crate::admin::record_rows::read_scan;
-use crate::{Copies, OutboxError, RecipientSearch, Scanned, Search};
+use crate::{Copies, OutboxError, Scanned, Search};
 
 impl MySql {
     /// Examines `window` rows, and returns at most `limit` matches. A search by key may need two
@@ -17,14 +17,13 @@ impl MySql {
     pub(super) async fn scan_by_best_index(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Scanned, OutboxError> {
         // Every delivered match has one of these keys. If there is no such list, this is empty, and
         // the index by key can't be used.
-        let keys = match &recipients.endpoints[..] {
-            [] => recipients.delivered_keys(search),
+        let keys = match &search.recipients.endpoints[..] {
+            [] => search.recipients.delivered_keys(search),
             endpoints => endpoints,
         };
         let undelivered_states = Vec::from_iter(
@@ -35,19 +34,19 @@ impl MySql {
         // An endpoint's copy has the endpoint's ID as its key, so the index by key can't find it by
         // its event's key. If such copies may match, undelivered messages need a scan without that
         // index.
-        let may_match_copy_by_event_key = recipients.copies != Copies::None
-            && !recipients.outbox_has_no_endpoints
-            && recipients.endpoints.is_empty();
+        let may_match_copy_by_event_key = search.recipients.copies != Copies::None
+            && !search.recipients.outbox_has_no_endpoints
+            && search.recipients.endpoints.is_empty();
         let needs_two_scans =
             !keys.is_empty() && !undelivered_states.is_empty() && may_match_copy_by_event_key;
         if !needs_two_scans {
-            return self.scan_index(search, recipients, keys, window, limit).await;
+            return self.scan_index(search, keys, window, limit).await;
         }
         let delivered = Search { states: vec![State::Delivered], ..search.clone() };
-        let delivered = self.scan_index(&delivered, recipients, keys, window, limit).await?;
+        let delivered = self.scan_index(&delivered, keys, window, limit).await?;
         let undelivered = Search { states: undelivered_states, ..search.clone() };
         let any_key = &[];
-        let undelivered = self.scan_index(&undelivered, recipients, any_key, window, limit).await?;
+        let undelivered = self.scan_index(&undelivered, any_key, window, limit).await?;
         Ok(merge_scans([delivered, undelivered], search.oldest_first, limit as usize))
     }
 
@@ -56,7 +55,6 @@ impl MySql {
     async fn scan_index(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         indexed_keys: &[String],
         window: u32,
         limit: u32,
@@ -83,7 +81,7 @@ impl MySql {
         } else {
             ("ended", states_and_time)
         };
-        let matches = self.match_condition(search, recipients);
+        let matches = self.match_condition(search);
         let direction = fill!(search.direction());
         // Besides the matches, the statement returns the window's last row and the row after it,
         // which say where to continue.
@@ -105,7 +103,7 @@ impl MySql {
     }
 
     /// Returns the condition that the row `m` must meet to match the search.
-    fn match_condition(&self, search: &Search, recipients: &RecipientSearch) -> Sql {
+    fn match_condition(&self, search: &Search) -> Sql {
         let contains_text = match search.needle() {
             None => fill!("true"),
             Some(needle) => {
@@ -123,18 +121,18 @@ impl MySql {
             TopicPattern::Exact(topic) => fill!("m.topic = ?1", topic),
             TopicPattern::Prefix(start) => fill!("left(m.topic, length(?1)) = ?1", start),
         };
-        let has_recipient_topic = if recipients.topics.is_empty() {
+        let has_recipient_topic = if search.recipients.topics.is_empty() {
             fill!("true")
         } else {
-            Sql::any(recipients.topics.iter().map(has_topic))
+            Sql::any(search.recipients.topics.iter().map(has_topic))
         };
         let recipient = fill!(
             self.sql.matches_recipient,
             list(&search.topics),
             list(&search.keys),
-            list(recipients.states_of_copies()),
+            list(search.recipients.states_of_copies()),
             has_recipient_topic,
-            list(&recipients.endpoints)
+            list(&search.recipients.endpoints)
         );
         let mut has_headers = fill!("true");
         for (name, value) in &search.headers {

@@ -164,11 +164,10 @@ impl Database for Postgres {
     async fn scan_window(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Scanned, OutboxError> {
-        let scan = self.scan_query(&self.sql.scan, search, recipients, window, limit).await?;
+        let scan = self.scan_query(&self.sql.scan, search, window, limit).await?;
         Ok(read_scan(self.fetch(Reader::Operator, scan).await?, window, limit))
     }
 
@@ -176,12 +175,10 @@ impl Database for Postgres {
     async fn scan_with_failures(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, OutboxError> {
-        let scan =
-            self.scan_query(&self.sql.scan_failures, search, recipients, window, limit).await?;
+        let scan = self.scan_query(&self.sql.scan_failures, search, window, limit).await?;
         // One more parameter says how many characters of each error are needed to tell its cause.
         let scan = scan.bind(Extent::CAUSES.error_chars);
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
@@ -318,14 +315,13 @@ impl Postgres {
         &self,
         scan: &Statement,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<BoundQuery, OutboxError> {
         // Delivered messages can be found through an optional index by key, if the search names
         // keys. `finds_keys` asks whether that index exists.
-        let keys = recipients.delivered_keys(search);
-        let uses_endpoint_index = !recipients.endpoints.is_empty()
+        let keys = search.recipients.delivered_keys(search);
+        let uses_endpoint_index = !search.recipients.endpoints.is_empty()
             && self.rows::<(bool,)>(query!(self.sql.endpoint_index_invalid)).await? == [(false,)];
         let uses_key_index = !uses_endpoint_index && !keys.is_empty() && self.finds_keys().await?;
         // A *wide* search includes delivered messages of any age, and so covers most of the table.
@@ -356,9 +352,9 @@ impl Postgres {
             .bind(replacements)
             .bind(uses_key_index)
             .bind(keys.to_vec())
-            .bind(recipients.states_of_copies())
-            .bind(recipients.patterns())
-            .bind(&recipients.endpoints)
+            .bind(search.recipients.states_of_copies())
+            .bind(search.recipients.patterns())
+            .bind(&search.recipients.endpoints)
             .bind(uses_endpoint_index))
     }
 }

@@ -1,6 +1,6 @@
 //! Writes a settle's *effects* in the same transaction as its results: it publishes copies and
 //! follow-ups, and deletes checkpoints. Each statement is fenced by the leases of the messages that
-//! caused the effects. A [`Held`] is one such lease: a message ID with its lease ID.
+//! caused the effects.
 
 use std::sync::Arc;
 

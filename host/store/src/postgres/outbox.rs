@@ -7,8 +7,7 @@
 //! Each update or delete leaves an obsolete version of its row, which PostgreSQL calls a
 //! *dead row*. The operations count those, so that `vacuum.rs` knows when to run.
 //!
-//! `self.claims`, `self.settles`, `self.checkpoints` and `self.admin` are groups of connections. A
-//! `Held` identifies a lease that this relay holds, and is unrelated to the state `held`.
+//! `self.claims`, `self.settles`, `self.checkpoints` and `self.admin` are groups of connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::{Poll, Starts};
 use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{
-    Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement,
+    Checkpoint, KEY_FAILURES_MAX, Lane, Held, LeaseStatus, MessageId, Order, Settlement,
 };
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
@@ -45,7 +44,11 @@ impl DeliveryStore for Postgres {
         Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
             sorted_by_id(held).iter().map(|held| (held.id.0, held.lease_id.0)).unzip();
         let sql = AssertSqlSafe(self.sql.renew.clone());

@@ -165,12 +165,11 @@ impl Database for Sqlite {
     async fn scan_window(
         &self,
         search: &Search,
-        recipients: &RecipientSearch,
         window: u32,
         limit: u32,
     ) -> Result<Scanned, OutboxError> {
         // If every delivered match has one of these keys, the optional index of keys can find them.
-        let delivered_keys = recipients.delivered_keys(search);
+        let delivered_keys = search.recipients.delivered_keys(search);
         let uses_key_index =
             !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
         // The statement normally reads each requested state from that state's index. But a *wide*
@@ -203,9 +202,9 @@ impl Database for Sqlite {
             .bind(json!(replacements).to_string()) // ?17
             .bind(uses_key_index)
             .bind(json!(delivered_keys).to_string())
-            .bind(json!(recipients.states_of_copies()).to_string())
-            .bind(json!(recipients.patterns()).to_string())
-            .bind(json!(recipients.endpoints).to_string());
+            .bind(json!(search.recipients.states_of_copies()).to_string())
+            .bind(json!(search.recipients.patterns()).to_string())
+            .bind(json!(search.recipients.endpoints).to_string());
         let rows: Vec<(Text, i64, bool)> = self.fetch(Reader::Operator, query).await?;
         let rows = rows
             .into_iter()

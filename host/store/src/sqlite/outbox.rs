@@ -3,8 +3,6 @@
 //!
 //! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
 //! read. A *successor* is the next message of an ordered key, which a settle may claim.
-//!
-//! [`Held`] and `held` refer to leases that the relay holds, and not to the message state `held`.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Settlement};
+use outboxd_core::{Checkpoint, Lane, Held, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
@@ -45,7 +43,11 @@ impl DeliveryStore for Sqlite {
         Ok(self.live_topics(Scan::Full).await?.into_iter().collect())
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let pairs: Vec<_> = sorted_by_id(held)
             .iter()
             .map(|held| json!({ "id": held.id.to_string(), "lease_id": lease_text(held.lease_id) }))

@@ -75,15 +75,8 @@ pub async fn messages(
         .search(limit, |admin: Admin| async move {
             // Search only one range of each outbox's messages, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
-            find::page_of(
-                find::Rows::Events,
-                &*admin.store,
-                filter,
-                after,
-                limit,
-                time_to_fill_page,
-            )
-            .await
+            find::page(find::Rows::Events, &*admin.store, filter, after, limit, time_to_fill_page)
+                .await
         })
         .await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;

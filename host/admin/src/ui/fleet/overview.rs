@@ -14,7 +14,6 @@ use crate::error::RequestError;
 use crate::fleet::{FleetAdmin, OutboxStatus, SelectedOutboxes};
 use crate::operations::activity::Activity;
 use crate::operations::format::number;
-use crate::operations::traffic::Traffic;
 use crate::problems::{LATE_MS, RelayProblem};
 use crate::query::Fields;
 use crate::ui::context::{outbox_field, relative, url};
@@ -103,7 +102,7 @@ fn activity_of_this_relay(selection: &SelectedOutboxes, period: Period) -> Activ
     for (_, admin) in selection.opened() {
         let rollups = admin.recent.tallying.of_this_relay(period);
         activity
-            .add(Traffic::new(&rollups, period, all_topics, covers_all_relays).without_routing());
+            .add(Activity::new(&rollups, period, all_topics, covers_all_relays).without_routing());
     }
     activity
 }

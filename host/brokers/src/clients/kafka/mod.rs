@@ -25,7 +25,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use outboxd_base::queue_time;
 use parking_lot::Mutex;
 use rdkafka::metadata::{Metadata, MetadataTopic};
 use tokio::sync::{OnceCell, Semaphore};
@@ -245,7 +244,7 @@ impl Connection for Kafka {
         let wait_max = self.route.options.timeout / 2;
         let window = self.windows.choose(&message.destination, self.batching.throttle());
         let room = window.acquire(bytes, wait_max, || self.batching.throttle());
-        let Some(window_permit) = queue_time::count(room).await else {
+        let Some(window_permit) = message.queue_time().count(room).await else {
             let mut why = String::from("Kafka has not acknowledged the earlier records yet");
             if self.is_throttled() {
                 why += "; check this client's quota";

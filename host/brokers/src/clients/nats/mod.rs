@@ -225,7 +225,7 @@ impl Connection for Nats {
             return Err(self.explain_no_responders(subject).await);
         };
         if replies::classify_ack(subject, &reply)? {
-            crate::duplicates::note(&message.id);
+            message.note_duplicate();
         }
         Ok(())
     }

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use lettre::Address;
+use outboxd_base::queue_time::QueueTime;
 use parking_lot::Mutex;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, timeout};
@@ -75,6 +76,7 @@ impl Smtp {
     async fn start_email<'a>(
         &'a self,
         mail: &Mail,
+        waited: &QueueTime,
         mut slot: SemaphorePermit<'a>,
     ) -> Result<Option<PooledConnection<'a>>, BrokerError> {
         let command = format!(
@@ -83,7 +85,7 @@ impl Smtp {
             if mail.needs_utf8() { " SMTPUTF8" } else { "" }
         );
         loop {
-            let Some(mut pooled) = self.pool.take(&self.route, slot).await? else {
+            let Some(mut pooled) = self.pool.take(&self.route, waited, slot).await? else {
                 return Ok(None);
             };
             if mail.needs_utf8() && !pooled.connection.supports_utf8 {
@@ -133,9 +135,10 @@ impl Smtp {
     async fn prepare<'a>(
         &'a self,
         mail: &Mail,
+        waited: &QueueTime,
         slot: SemaphorePermit<'a>,
     ) -> Result<Option<(PooledConnection<'a>, Option<String>)>, BrokerError> {
-        let Some(mut pooled) = self.start_email(mail, slot).await? else { return Ok(None) };
+        let Some(mut pooled) = self.start_email(mail, waited, slot).await? else { return Ok(None) };
         match send_recipients(
             &mut pooled.connection,
             &mail.recipients,
@@ -229,8 +232,10 @@ impl Connection for Smtp {
             ))
         };
         let (mut pooled, skipped) = loop {
-            let slot = self.pool.slot().await;
-            let prepared = timeout(self.pool.open_time + limit, self.prepare(&mail, slot)).await;
+            let waited = &message.queue_time();
+            let slot = self.pool.slot(waited).await;
+            let prepared =
+                timeout(self.pool.open_time + limit, self.prepare(&mail, waited, slot)).await;
             if let Some(prepared) = prepared.map_err(not_ready)?? {
                 break prepared;
             }
@@ -273,8 +278,11 @@ impl Connection for Smtp {
         if self.route.options.current_login().user.is_some() {
             return Ok(());
         }
-        let slot = self.pool.slot().await;
-        let Some(mut pooled) = self.pool.take(&self.route, slot).await? else { return Ok(()) };
+        let waited = &QueueTime::default();
+        let slot = self.pool.slot(waited).await;
+        let Some(mut pooled) = self.pool.take(&self.route, waited, slot).await? else {
+            return Ok(());
+        };
         let reply = pooled.connection.wire.command("MAIL FROM:<>").await;
         close(pooled.connection);
         match reply {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use outboxd_base::queue_time;
+use outboxd_base::queue_time::QueueTime;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -57,8 +57,8 @@ impl Pool {
     }
 
     /// Waits for a slot, in turn with the other sends. Those that have one have their own timeouts.
-    pub(super) async fn slot(&self) -> SemaphorePermit<'_> {
-        queue_time::count(self.slots.acquire()).await.expect("the semaphore is never closed")
+    pub(super) async fn slot(&self, waited: &QueueTime) -> SemaphorePermit<'_> {
+        waited.count(self.slots.acquire()).await.expect("the semaphore is never closed")
     }
 
     /// Returns the most recently used connection, or opens a new one. If the server refuses a
@@ -67,6 +67,7 @@ impl Pool {
     pub(super) async fn take<'a>(
         &'a self,
         route: &Route,
+        waited: &QueueTime,
         slot: SemaphorePermit<'a>,
     ) -> Result<Option<PooledConnection<'a>>, BrokerError> {
         let idle = self.idle.lock().pop();
@@ -80,7 +81,7 @@ impl Pool {
         // then allows it more time to connect.
         let no_response = |_| BrokerError::Unavailable("the server does not respond".into());
         let limit = self.open_time + route.options.timeout / 3;
-        let opened = queue_time::count(timeout(limit, open(route, &self.login_gate))).await;
+        let opened = waited.count(timeout(limit, open(route, &self.login_gate))).await;
         let error = match opened.map_err(no_response).flatten() {
             Ok(connection) => {
                 return Ok(Some(PooledConnection { connection, is_reused: false, slot }));

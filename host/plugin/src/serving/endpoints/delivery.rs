@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::endpoints::{Endpoints, Recipient};
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::{
     Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCopy, EndpointPolicy,
@@ -37,11 +37,11 @@ impl Handler for EndpointDelivery {
         call: CallControl,
     ) -> CallResult {
         let Some(endpoints) = call.endpoints.clone() else {
-            return CallResult::from(released(NO_OUTBOX.into()));
+            return released(NO_OUTBOX.into());
         };
         let endpoint = match self.load(&*endpoints, claim).await {
             Ok(endpoint) => Arc::new(endpoint),
-            Err(refused) => return CallResult::from(*refused),
+            Err(refused) => return *refused,
         };
         // The plugin sees the copy with the original's ID, topic and key.
         let restored = Arc::new(Claim {
@@ -54,24 +54,24 @@ impl Handler for EndpointDelivery {
         if result.paced.is_held_back() {
             return result;
         }
-        let CallResult { handled, contacts, .. } = &mut result;
+
         // `contact` is the result of the call's last request to the endpoint. `contacts` is
         // unrelated: it lists the dependencies that the call used, whose failures the relay counts.
         let contact = *endpoint.contact.lock();
         // A request that the SSRF protection refused is unanswered too, but has not marked the
         // target as failed. Do that here, so that the circuit breaker opens as for any unreachable
         // endpoint.
-        let asked_for_pause = matches!(handled.target, Target::AsksForRest(_));
+        let asked_for_pause = matches!(result.target, Target::AsksForRest(_));
         if contact == Contact::Unanswered && !asked_for_pause {
-            handled.target = Target::Failed;
-            contacts.add(Dependency::endpoint(&endpoint.id));
+            result.target = Target::Failed;
+            result.contacts.add(Dependency::endpoint(&endpoint.id));
         }
         // Two durations decide whether to disable the endpoint. `failing_for`, from its row, is the
         // time since its failures began. The second is how much of that time this relay has kept
         // calling it, so that one failure weeks ago and another now don't look like a long outage.
         let attempt = EndpointAttempt {
             claim,
-            outcome: &handled.outcome,
+            outcome: &result.outcome,
             contact,
             failing_for: endpoint.failing_for,
         };
@@ -83,7 +83,7 @@ impl Handler for EndpointDelivery {
             max_attempts,
         );
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
-            self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
+            self.record(&*endpoints, &endpoint, change, &mut result.outcome).await;
         }
         result
     }
@@ -112,7 +112,7 @@ impl EndpointDelivery {
         &self,
         endpoints: &dyn Endpoints,
         claim: &Claim,
-    ) -> Result<Recipient, Box<Handled>> {
+    ) -> Result<Recipient, Box<CallResult>> {
         // The key of an endpoint copy is its endpoint's ID.
         let id = claim.message.key.as_deref().unwrap_or_default();
         let endpoint = endpoints.load(id).await.map_err(released)?;
@@ -213,6 +213,6 @@ impl EndpointDelivery {
 }
 
 /// Releases a copy without using an attempt.
-fn released(error: String) -> Handled {
-    Handled::new(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host })
+fn released(error: String) -> CallResult {
+    CallResult::new(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use metrics::counter;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::endpoint_rules::{
     ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC,
 };
@@ -29,7 +29,7 @@ pub(crate) struct EndpointFanOut {
 #[async_trait]
 impl Handler for EndpointFanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
-        self.fan_out(claim, call).await.into()
+        self.fan_out(claim, call).await
     }
 
     fn threads(&self) -> Option<tokio::runtime::Handle> {
@@ -38,13 +38,13 @@ impl Handler for EndpointFanOut {
 }
 
 impl EndpointFanOut {
-    async fn fan_out(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn fan_out(&self, claim: &Arc<Claim>, call: CallControl) -> CallResult {
         let plugin = &*self.version.name;
         let message = &claim.message;
         if is_dead_letter_event(message) {
             let response_excerpt =
                 Some("a dead-letter event is never sent to customer endpoints".into());
-            return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
+            return CallResult { response_excerpt, ..CallResult::new(Outcome::Success) };
         }
         // If this message is a subscriber's copy, this is the topic of its original.
         let topic = self.version.code.setup.shown_topic(message);
@@ -72,7 +72,7 @@ impl EndpointFanOut {
         let endpoints = match found {
             Ok(endpoints) => endpoints,
             // Copying has no attempt limit, so nothing is lost while an operator fixes the table.
-            Err(error) => return Handled::new(Outcome::Retry { error, after: None }),
+            Err(error) => return CallResult::new(Outcome::Retry { error, after: None }),
         };
         if endpoints.len() > ENDPOINTS_PER_TENANT_MAX {
             let tenant = one_line(tenant, 80);
@@ -112,7 +112,7 @@ impl EndpointFanOut {
             copy.headers.extend(tenant_header.clone());
             FollowUp::EndpointCopy(copy)
         };
-        let types = self.version.extras.event_types.as_ref();
+        let types = self.version.manifest.event_types.as_ref();
         let event_type = types.and_then(|types| types.of(topic, &message.headers)).unwrap_or(topic);
         // Disabled endpoints get copies too. Those become dead letters, so they can be resent even
         // after retention has deleted the delivered original.
@@ -134,6 +134,6 @@ impl EndpointFanOut {
                 one_line(tenant, 80)
             ));
         }
-        Handled { follow_ups, response_excerpt, ..Handled::new(Outcome::Success) }
+        CallResult { follow_ups, response_excerpt, ..CallResult::new(Outcome::Success) }
     }
 }

@@ -14,7 +14,7 @@
 mod delivery;
 mod fan_out;
 
-use outboxd_base::plugins::Handled;
+use outboxd_base::plugins::CallResult;
 use outboxd_core::{Outcome, Reason};
 
 pub(super) use delivery::EndpointDelivery;
@@ -22,6 +22,6 @@ pub(super) use fan_out::EndpointFanOut;
 
 const NO_OUTBOX: &str = "only a running relay can look up endpoints";
 
-fn dead_letter(reason: Reason, error: String) -> Handled {
-    Handled::new(Outcome::Refused { reason, error })
+fn dead_letter(reason: Reason, error: String) -> CallResult {
+    CallResult::new(Outcome::Refused { reason, error })
 }

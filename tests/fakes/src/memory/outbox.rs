@@ -1,9 +1,8 @@
 //! Implements [`DeliveryStore`] for the memory store. While a message is `processing`, its
 //! `available_at` is the end of its lease.
 //!
-//! A [`Lane`] is one topic's part of a claim. [`Held`] identifies a lease that a relay holds, and
-//! is unrelated to the state `held`. A *successor* is the next message of an ordered key, which a
-//! settle claims directly.
+//! A [`Lane`] is one topic's part of a claim. A *successor* is the next message of an ordered key,
+//! which a settle claims directly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,25 +11,27 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position, Previous};
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseId,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, Lane, Held, LeaseId,
     LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
 };
 
 use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
-use crate::change::Change;
-use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
-use crate::delivery::{
+use outboxd_store::change::Change;
+use outboxd_store::claiming::{
+    ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits,
+};
+use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use crate::effects::Effects;
-use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
-use crate::key_updates::KeyUpdate;
-use crate::lookahead::Edge;
-use crate::retries::{DelayedMessageRow, MessageTimes, decode_previous};
-use crate::row::{ignore_waiting_in_same_claim, milliseconds};
-use crate::text::Text;
-use crate::{ClaimTerms, Due, OutboxError, SleeperPage};
+use outboxd_store::effects::Effects;
+use outboxd_store::key_slots::{ArrangeMode, lanes_with_freed_slots};
+use outboxd_store::key_updates::KeyUpdate;
+use outboxd_store::lookahead::Edge;
+use outboxd_store::retries::{DelayedMessageRow, MessageTimes, decode_previous};
+use outboxd_store::row::{ignore_waiting_in_same_claim, milliseconds};
+use outboxd_store::text::Text;
+use outboxd_store::{ClaimTerms, Due, OutboxError, SleeperPage};
 
 #[async_trait]
 impl DeliveryStore for MemoryStore {
@@ -38,7 +39,11 @@ impl DeliveryStore for MemoryStore {
         Ok(self.live_topics(Scan::Full).await?.into_iter().collect())
     }
 
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn renew(
+        &self,
+        held: &[Held],
+        lease: Duration,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let mut table = self.table();
         let end = table.now() + milliseconds(lease);
         Ok(held
@@ -77,7 +82,7 @@ impl DeliveryStore for MemoryStore {
             .collect())
     }
 
-    fn endpoints(&self) -> &dyn crate::OutboxEndpoints {
+    fn endpoints(&self) -> &dyn outboxd_store::OutboxEndpoints {
         self
     }
 

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use outboxd_core::failure::Pick;
 use outboxd_core::{Claim, Lane, LeaseStatus, Settlement};
 
-use crate::delivery::DeliveryStore;
-use crate::{ClaimTerms, OutboxError};
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::{ClaimTerms, OutboxError};
 
 /// The result of a claim, without the messages' earlier attempts.
 #[derive(Debug)]

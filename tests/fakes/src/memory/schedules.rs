@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use outboxd_core::Draft;
 
 use super::{MemoryMessage, MemoryStore};
-use crate::{OutboxError, OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
+use outboxd_store::{OutboxError, OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 
 #[async_trait]
 impl OutboxSchedules for MemoryStore {

@@ -10,11 +10,11 @@ use outboxd_core::{CopyTopic, Draft, MessageId, State, endpoint_rules as rules};
 use serde_json::json;
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
-use crate::endpoints::rows::CopyRow;
-use crate::endpoints::stored_text;
-use crate::row::milliseconds;
-use crate::text::Text;
-use crate::{
+use outboxd_store::endpoints::rows::CopyRow;
+use outboxd_store::endpoints::stored_text;
+use outboxd_store::row::milliseconds;
+use outboxd_store::text::Text;
+use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
     NewEndpoint, OutboxEndpoints, OutboxError,
 };

@@ -9,11 +9,10 @@ use outboxd_core::{MessageId, ORIGINAL_HEADER, State};
 use uuid::Uuid;
 
 use super::{MemoryStore, Row};
-use crate::admin::waits::duration;
-use crate::{
-    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxAdmin as _,
-    OutboxContents, OutboxError, OutboxRecords as _, Period, RecipientSearch, Remnant, Scanned,
-    Search, Selection,
+use outboxd_store::admin::waits::duration;
+use outboxd_store::{
+    Changed, Finished, FinishedMessage, HistoryEntry, OutboxAdmin as _, OutboxContents,
+    OutboxError, OutboxRecords as _, Period, Remnant, Selection,
 };
 
 impl MemoryStore {
@@ -64,39 +63,8 @@ impl OutboxContents for MemoryStore {
     async fn histories(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, OutboxError> {
-        self.read(ids, |id, row| {
-            Some((
-                id,
-                row.history
-                    .iter()
-                    .cloned()
-                    .map(|entry| EntryDetails { entry, ..Default::default() })
-                    .collect(),
-            ))
-        })
-    }
-
-    async fn scan_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<Scanned, OutboxError> {
-        Ok(self.scan_window(search, recipients, window, limit))
-    }
-
-    async fn scan_failed_recipients(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
-        let scanned = self.scan_window(search, recipients, window, limit);
-        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
-        Ok((scanned, listed))
+    ) -> Result<BTreeMap<MessageId, Vec<HistoryEntry>>, OutboxError> {
+        self.read(ids, |id, row| Some((id, row.history.clone())))
     }
 
     async fn copies(

@@ -16,9 +16,9 @@ use outboxd_core::failure::Pick;
 use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, KeyPauseCause, Lane, MessageId, Order, State};
 
 use super::{Row, Table, is_live};
-use crate::key_slots::ArrangeMode;
-use crate::key_updates::{KeyUpdate, StoredKey};
-use crate::{KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
+use outboxd_store::key_slots::ArrangeMode;
+use outboxd_store::key_updates::{KeyUpdate, StoredKey};
+use outboxd_store::{KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
 
 /// A topic and one of its keys.
 pub(super) type KeyName = (String, String);
@@ -260,7 +260,7 @@ impl Table {
             .keys
             .entry((topic.to_owned(), key.to_owned()))
             .or_insert_with(|| StoredKey::new(now));
-        key.free_at = key.free_at.max(now + crate::row::milliseconds(time));
+        key.free_at = key.free_at.max(now + outboxd_store::row::milliseconds(time));
         key.cause = None;
         // A head that is due but not claimed loses its slot, or it would start despite the pause.
         key.head.take_if(|head| {

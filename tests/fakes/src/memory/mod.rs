@@ -12,7 +12,6 @@ mod records;
 mod replay;
 mod schedules;
 mod shared_limits;
-mod shortcuts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,12 +23,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use self::cancel::MemoryCancelled;
-pub use self::shortcuts::Shortcuts;
-use crate::claiming::ClaimState;
-use crate::retries::{NOT_CALLED_REASONS, has_only_waited};
-use crate::row::milliseconds;
-use crate::wake::Signal;
-use crate::{HistoryEntry, Intervention, OnDelivered, StoredSchedule, TallySheet};
+use outboxd_store::claiming::ClaimState;
+use outboxd_store::retries::{NOT_CALLED_REASONS, has_only_waited};
+use outboxd_store::row::milliseconds;
+use outboxd_store::wake::Signal;
+use outboxd_store::{HistoryEntry, Intervention, OnDelivered, StoredSchedule, TallySheet};
 
 /// The time at which the memory store's clock starts, 2026-01-01. Milliseconds since the epoch.
 const EPOCH_MS: i64 = 1_767_225_600_000;
@@ -52,7 +50,7 @@ pub(crate) struct Table {
     paused: BTreeSet<String>,
     keys: keys::StoredKeys,
     /// The records of producers' cancellations. Each maps a message ID and a kind to the topic.
-    cancellations: BTreeMap<(MessageId, crate::cancellations::Kind), String>,
+    cancellations: BTreeMap<(MessageId, outboxd_store::cancellations::Kind), String>,
     /// By topic and replace key.
     replacements: BTreeMap<(String, String), cancel::Replacement>,
     environment: Option<String>,

@@ -7,18 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{Kept, Listening, SnapshotHolder};
 use async_trait::async_trait;
 use outboxd_core::{MessageId, Reason, State};
+use outboxd_store::{Kept, Listening, SnapshotHolder};
 
 use super::{MemoryStore, Row, is_live};
-use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
-use crate::admin::waits::{FailedMessage, duration};
-use crate::key_updates::KeyUpdate;
-use crate::retries::counts_held_back_as_due;
-use crate::row::milliseconds;
-use crate::text::Text;
-use crate::{
+use outboxd_store::admin::PAYLOAD_SHOWN_BYTES_MAX;
+use outboxd_store::admin::waits::{FailedMessage, duration};
+use outboxd_store::key_updates::KeyUpdate;
+use outboxd_store::retries::counts_held_back_as_due;
+use outboxd_store::row::milliseconds;
+use outboxd_store::text::Text;
+use outboxd_store::{
     Changed, EndpointCounts, EndpointFilter, EndpointState, Finished, KeyFilter, KeyState,
     KeySummary, KeyWait, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
     OutboxEndpoints as _, OutboxError, Selection, SpacedTopic, TopicStats, TopicWaits,
@@ -372,7 +372,7 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn complete_cancellations(&self, limit: u32) -> Result<u64, OutboxError> {
-        Ok(crate::cancellations::complete(self, limit).await?)
+        Ok(outboxd_store::cancellations::complete(self, limit).await?)
     }
 
     async fn purge_replacements(

@@ -3,7 +3,7 @@
 use outboxd_core::{Draft, State};
 
 use super::{MemoryMessage, Table};
-use crate::effects::Effects;
+use outboxd_store::effects::Effects;
 
 impl Table {
     /// Clears the dedup key of an earlier copy that has finished or expired, so that a new copy can

@@ -4,9 +4,9 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 
 use super::{MemoryMessage, MemoryStore};
-use crate::cancellations::Kind;
-use crate::row::milliseconds;
-use crate::{NewCopy, OutboxError, OutboxReplay, ReplayFacts, Requeue};
+use outboxd_store::cancellations::Kind;
+use outboxd_store::row::milliseconds;
+use outboxd_store::{NewCopy, OutboxError, OutboxReplay, ReplayFacts, Requeue};
 
 #[async_trait]
 impl OutboxReplay for MemoryStore {

@@ -23,11 +23,11 @@ use async_trait::async_trait;
 use outboxd_core::{Ancestors, Lineage, MessageId, State};
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
-use crate::OutboxError;
-use crate::cancellations::{
+use outboxd_store::OutboxError;
+use outboxd_store::cancellations::{
     Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step,
 };
-use crate::row::milliseconds;
+use outboxd_store::row::milliseconds;
 
 /// The messages that a cancel found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::MemoryStore;
-use crate::{OutboxError, OutboxLimits, StoredLimit};
+use outboxd_store::{OutboxError, OutboxLimits, StoredLimit};
 
 #[async_trait]
 impl OutboxLimits for MemoryStore {

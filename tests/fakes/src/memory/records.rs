@@ -4,16 +4,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::{OutboxContents as _, RecipientSearch};
 use async_trait::async_trait;
 use outboxd_core::CopyTopic;
 use outboxd_core::{Checkpoint, MessageId, State};
 
 use super::admin::{detail, is_discarded, summary};
 use super::{MemoryStore, Row};
-use crate::admin::needle::Needle;
-use crate::admin::record_rows::read_scan;
-use crate::{
+use outboxd_store::admin::needle::Needle;
+use outboxd_store::admin::record_rows::read_scan;
+use outboxd_store::{
     Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxError,
     OutboxRecords, Period, Scanned, Search, Tallies, Tally,
 };
@@ -26,8 +25,32 @@ const ID_END_BYTES_MIN: usize = 8;
 
 #[async_trait]
 impl OutboxRecords for MemoryStore {
+    /// Examines the first `window` messages in the search's *scope*, which is the part that a
+    /// database reads through an index. Returns at most `limit` of them that match the whole
+    /// search.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, OutboxError> {
-        Ok(self.scan_window(search, &RecipientSearch::default(), window, limit))
+        let table = self.table();
+        let is_in_scope = |(id, row): &(&MessageId, &Row)| {
+            let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
+            let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
+            // A search is *wide* if it includes delivered messages and has no time range. A
+            // database then reads by ID alone, and so meets messages of every state.
+            search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
+        };
+        let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
+        if !search.oldest_first {
+            scope.reverse();
+        }
+        let now = table.now();
+        let rows = scope
+            .into_iter()
+            .zip(1..)
+            .map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
+        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell
+        // it where the scan has stopped, and whether it can continue.
+        let rows =
+            rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
+        Ok(read_scan(rows, window, limit))
     }
 
     async fn scan_failures(
@@ -36,7 +59,9 @@ impl OutboxRecords for MemoryStore {
         window: u32,
         limit: u32,
     ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
-        self.scan_failed_recipients(search, &RecipientSearch::default(), window, limit).await
+        let scanned = self.scan(search, window, limit).await?;
+        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
+        Ok((scanned, listed))
     }
 
     /// Loads messages for a list, newest first. `extent` says how much of each error and payload to
@@ -146,48 +171,7 @@ impl OutboxRecords for MemoryStore {
     }
 }
 
-impl MemoryStore {
-    /// Examines the first `window` messages in the search's *scope*, which is the part that a
-    /// database reads through an index. Returns at most `limit` of them that match the whole
-    /// search.
-    pub(super) fn scan_window(
-        &self,
-        search: &Search,
-        recipients: &RecipientSearch,
-        window: u32,
-        limit: u32,
-    ) -> Scanned {
-        let table = self.table();
-        let is_in_scope = |(id, row): &(&MessageId, &Row)| {
-            let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
-            let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
-            // A search is *wide* if it includes delivered messages and has no time range. A
-            // database then reads by ID alone, and so meets messages of every state.
-            search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
-        };
-        let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
-        if !search.oldest_first {
-            scope.reverse();
-        }
-        let now = table.now();
-        let rows = scope.into_iter().zip(1..).map(|((id, row), position)| {
-            (id.0, position, matches(search, recipients, *id, row, now))
-        });
-        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell
-        // it where the scan has stopped, and whether it can continue.
-        let rows =
-            rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
-        read_scan(rows, window, limit)
-    }
-}
-
-fn matches(
-    search: &Search,
-    recipients: &RecipientSearch,
-    id: MessageId,
-    row: &Row,
-    now: i64,
-) -> bool {
+fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     fn matches_list(list: &[impl AsRef<str>], value: Option<&str>) -> bool {
         list.is_empty()
             || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
@@ -212,7 +196,7 @@ fn matches(
         .lineage()
         .original()
         .map(|event| (event.topic, event.key))
-        .filter(|_| recipients.states_of_copies().contains(&row.state.as_str()));
+        .filter(|_| search.recipients.states_of_copies().contains(&row.state.as_str()));
     let (event_topic, event_key) = event.unzip();
     search.takes(row.state)
         && [Some(&*row.topic), event_topic]
@@ -221,10 +205,10 @@ fn matches(
         && [row.key.as_deref(), event_key.flatten()]
             .into_iter()
             .any(|key| matches_list(&search.keys, key))
-        && (recipients.topics.is_empty()
-            || recipients.topics.iter().any(|pattern| pattern.matches(&row.topic)))
+        && (search.recipients.topics.is_empty()
+            || search.recipients.topics.iter().any(|pattern| pattern.matches(&row.topic)))
         && matches_list(
-            &recipients.endpoints,
+            &search.recipients.endpoints,
             row.key.as_deref().filter(|_| CopyTopic::is_for_endpoints(&row.topic)),
         )
         && matches_list(&search.reason_names(), row.reason.as_deref())

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 
 use super::MemoryStore;
-use crate::{OutboxDeploys, OutboxError, PluginPause};
+use outboxd_store::{OutboxDeploys, OutboxError, PluginPause};
 
 #[derive(Default)]
 pub(super) struct Deploys {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement, Transition};
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement, Transition};
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
@@ -109,7 +109,7 @@ impl DeliveryStore for ObservedStore {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.inner.renew(held, lease).await
@@ -144,11 +144,11 @@ impl DeliveryStore for ObservedStore {
         self.inner.release(released).await
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         self.inner.save(held, checkpoint).await
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         self.inner.saved(held).await
     }
 

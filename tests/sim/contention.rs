@@ -13,7 +13,7 @@ use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
 use outboxd_core::failure::Position;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Checkpoint, Claim, Lane, Held, LeaseStatus, MessageId, Order, Outcome, RetryPolicy,
+    Admission, Checkpoint, Claim, Lane, Lease, LeaseStatus, MessageId, Order, Outcome, RetryPolicy,
     Settlement,
 };
 use outboxd_fakes::{MemoryMessage, MemoryStore};
@@ -117,7 +117,7 @@ impl DeliveryStore for ObservedStore {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.fail_if_locked(held.iter().map(|held| held.id)).await?;
@@ -141,11 +141,11 @@ impl DeliveryStore for ObservedStore {
         self.store.release(released).await
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         self.store.save(held, checkpoint).await
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         self.store.saved(held).await
     }
 

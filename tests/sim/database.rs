@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
@@ -102,7 +102,7 @@ impl DeliveryStore for Database {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.statement(None).await?;
@@ -141,11 +141,11 @@ impl DeliveryStore for Database {
         self.store.release(released).await
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         self.store.save(held, checkpoint).await
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         self.store.saved(held).await
     }
 

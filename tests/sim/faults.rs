@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use outboxd_fakes::MemoryStore;
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
@@ -276,7 +276,7 @@ impl DeliveryStore for FaultyStore {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let response = self.send(StatementKind::Write).await?;
@@ -289,7 +289,7 @@ impl DeliveryStore for FaultyStore {
         Ok(statuses)
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         let response = self.send(StatementKind::Write).await?;
         let status = self.inner.save(held, checkpoint).await?;
         assert!(
@@ -301,7 +301,7 @@ impl DeliveryStore for FaultyStore {
         self.respond(response, status).await
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         let response = self.send(StatementKind::Read).await?;
         let saved = self.inner.saved(held).await?;
         self.respond(response, saved).await

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{
-    Claim, KEY_FAILURES_MAX, KeyPauseCause, Held, LeaseId, LeaseStatus, MessageId, Order, Outcome,
+    Claim, KEY_FAILURES_MAX, KeyPauseCause, Lease, LeaseId, LeaseStatus, MessageId, Order, Outcome,
     Reason, Settlement, Transition,
 };
 use tokio::time::Instant;
@@ -77,7 +77,7 @@ struct Inner {
     /// When each lease was granted.
     granted: HashMap<LeaseId, Instant>,
     /// The messages that settles have claimed, by the lease ID that the relay chose.
-    successors: HashMap<LeaseId, Vec<Held>>,
+    successors: HashMap<LeaseId, Vec<Lease>>,
     /// The plugin's outcome under each lease.
     outcomes: HashMap<LeaseId, Outcome>,
     /// When a renewal reported to a relay that its lease was lost.
@@ -186,7 +186,7 @@ impl Ledger {
             lease_id,
             claims
                 .iter()
-                .map(|claim| Held { id: claim.message.id, lease_id: claim.lease_id })
+                .map(|claim| Lease { id: claim.message.id, lease_id: claim.lease_id })
                 .collect(),
         );
     }
@@ -231,7 +231,7 @@ impl Ledger {
     }
 
     /// Records that the response to a renewal has reached its relay.
-    pub fn renewal_returned(&self, held: &[Held], statuses: &[LeaseStatus]) {
+    pub fn renewal_returned(&self, held: &[Lease], statuses: &[LeaseStatus]) {
         let mut inner = self.inner();
         for (held, _) in
             held.iter().zip(statuses).filter(|(_, status)| **status == LeaseStatus::Lost)
@@ -418,7 +418,7 @@ impl Ledger {
         inner.counters.redriven += 1;
     }
 
-    pub fn is_held(&self, held: Held) -> bool {
+    pub fn is_held(&self, held: Lease) -> bool {
         self.inner().messages[&held.id]
             .lease
             .as_ref()

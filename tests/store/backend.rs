@@ -12,7 +12,7 @@ use outboxd_client::{
     replace,
 };
 use outboxd_core::{
-    AttemptRecord, Claim, Lane, Held, LeaseStatus, MessageId, Order, Reason, Settlement, State,
+    AttemptRecord, Claim, Lane, Lease, LeaseStatus, MessageId, Order, Reason, Settlement, State,
     Transition,
 };
 use outboxd_fakes::Shortcuts as _;
@@ -539,8 +539,8 @@ pub fn lane(topic: &str, slots: u32) -> Lane {
     Lane::new(topic, slots, Order::None)
 }
 
-pub fn held(claim: &Claim) -> Held {
-    Held { id: claim.message.id, lease_id: claim.lease_id }
+pub fn held(claim: &Claim) -> Lease {
+    Lease { id: claim.message.id, lease_id: claim.lease_id }
 }
 
 pub fn settlement(claim: &Claim, transition: Transition) -> Settlement {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, KeyPause, KeyPauseCause, Lane, Held, LeaseStatus, MessageId, OnDead, Order,
+    AttemptRecord, KeyPause, KeyPauseCause, Lane, Lease, LeaseStatus, MessageId, OnDead, Order,
     Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
@@ -43,7 +43,7 @@ struct Run {
 /// A lease, with the order of the lane that it was claimed for.
 #[derive(Clone, Copy)]
 struct Claimed {
-    held: Held,
+    held: Lease,
     topic: &'static str,
     order: Order,
 }
@@ -146,7 +146,7 @@ impl Run {
                 let mut described = Vec::new();
                 for claim in claimed.claims {
                     let message = self.number(claim.message.id);
-                    let held = Held { id: claim.message.id, lease_id: claim.lease_id };
+                    let held = Lease { id: claim.message.id, lease_id: claim.lease_id };
                     let topic = TOPICS
                         .into_iter()
                         .find(|topic| *topic == &*claim.message.topic)

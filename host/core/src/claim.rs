@@ -80,7 +80,7 @@ pub struct Claim {
 
 /// Identifies a lease that a relay holds on a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Held {
+pub struct Lease {
     pub id: MessageId,
     pub lease_id: LeaseId,
 }

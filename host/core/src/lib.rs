@@ -55,7 +55,7 @@ pub use batch::{BATCH_COUNT_MAX, BatchLimits, Bisection};
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use cause::{cause_matches, reason_of_quoting_cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
-pub use claim::{Attempt, AttemptRecord, Claim, Lane, Held, LeaseId, LeaseStatus, Settlement};
+pub use claim::{Attempt, AttemptRecord, Claim, Lane, Lease, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{
     DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{DelayedMessage, Position, Previous};
-use outboxd_core::{Checkpoint, Claim, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Claim, Lane, Lease, LeaseStatus, MessageId, Settlement};
 
 pub use crate::successors::{Settled, Successors};
 pub use crate::wake::WakeCause;
@@ -75,7 +75,7 @@ pub trait DeliveryStore: Send + Sync {
     /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must
     /// not repeat a message. `Lost` means that another relay may hold the message, so stop the call
     /// and don't settle.
-    async fn renew(&self, held: &[Held], lease: Duration)
+    async fn renew(&self, held: &[Lease], lease: Duration)
     -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Writes the transitions whose lease is still held, and reports the others as `Lost`.
@@ -105,11 +105,11 @@ pub trait DeliveryStore: Send + Sync {
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError>;
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError>;
 
     /// Reads a message's checkpoint, and whether its lease is still held. There is no checkpoint if
     /// the lease is lost.
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError>;
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError>;
 
     /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it
     /// has the privilege.

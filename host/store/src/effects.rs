@@ -13,20 +13,20 @@
 use std::collections::BTreeMap;
 
 use outboxd_core::{
-    Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition,
+    Checkpoint, Draft, FollowUp, Lease, LeaseStatus, Lineage, Settlement, Transition,
 };
 
 use crate::OutboxError;
 use crate::row::fence;
 
-/// The effects of a batch of results. Each is fenced by the [`Held`] of its message.
+/// The effects of a batch of results. Each is fenced by the [`Lease`] of its message.
 #[derive(Clone, Default)]
 pub struct Effects {
-    pub copies: Vec<(Held, NewCopy)>,
+    pub copies: Vec<(Lease, NewCopy)>,
     /// The other messages to publish: handlers' follow-ups and dead-letter events.
-    pub drafts: Vec<(Held, Draft)>,
+    pub drafts: Vec<(Lease, Draft)>,
     /// The messages whose checkpoint is deleted.
-    pub checkpoints: Vec<Held>,
+    pub checkpoints: Vec<Lease>,
 }
 
 /// How a copy differs from the message that it is copied from.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::HistoryEntry;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Attempt, Claim, Lane, Held, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
+    Attempt, Claim, Lane, Lease, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
     Settlement,
 };
 use serde_json::Value;
@@ -211,7 +211,7 @@ impl LeaseRow<String> {
 /// Returns the status of each requested lease, given the rows that a statement found. It compares
 /// both IDs, since a batch can contain an old and a new lease of the same message.
 pub(crate) fn lease_statuses<Id: RowId>(
-    requested: impl ExactSizeIterator<Item = Held>,
+    requested: impl ExactSizeIterator<Item = Lease>,
     rows: Vec<LeaseRow<Id>>,
 ) -> Result<Vec<LeaseStatus>, OutboxError> {
     // In the usual case, all were found. Comparing the counts is enough, since no lease is
@@ -221,7 +221,7 @@ pub(crate) fn lease_statuses<Id: RowId>(
     }
     let mut found = HashSet::with_capacity(rows.len());
     for row in rows {
-        found.insert(Held {
+        found.insert(Lease {
             id: MessageId(row.id.uuid()?),
             lease_id: LeaseId(row.lease_id.uuid()?),
         });
@@ -232,12 +232,12 @@ pub(crate) fn lease_statuses<Id: RowId>(
 }
 
 /// Returns the message ID and the lease ID that fence a settlement.
-pub(crate) fn fence(settlement: &Settlement) -> Held {
-    Held { id: settlement.id, lease_id: settlement.lease_id }
+pub(crate) fn fence(settlement: &Settlement) -> Lease {
+    Lease { id: settlement.id, lease_id: settlement.lease_id }
 }
 
 /// Sorts leases by message ID, so that concurrent statements lock rows in the same order.
-pub(crate) fn sorted_by_id(held: &[Held]) -> Vec<Held> {
+pub(crate) fn sorted_by_id(held: &[Lease]) -> Vec<Lease> {
     let mut held = held.to_vec();
     held.sort_by_key(|held| held.id);
     held

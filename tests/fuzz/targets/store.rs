@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arbitrary::Unstructured;
 use outboxd_core::{
-    Attempt, AttemptRecord, Lane, Held, LeaseId, LeaseStatus, MessageId, Order, Reason,
+    Attempt, AttemptRecord, Lane, Lease, LeaseId, LeaseStatus, MessageId, Order, Reason,
     Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
@@ -99,7 +99,7 @@ pub fn try_one(bytes: &[u8]) {
 struct Run {
     store: MemoryStore,
     messages: Vec<MessageId>,
-    leases: Vec<Held>,
+    leases: Vec<Lease>,
     expected: BTreeMap<MessageId, Expected>,
 }
 
@@ -232,7 +232,7 @@ impl Run {
                 is_discarded: false,
             };
             assert_eq!(claim.attempt.0, expected.attempts);
-            self.leases.push(Held { id: claim.message.id, lease_id: claim.lease_id });
+            self.leases.push(Lease { id: claim.message.id, lease_id: claim.lease_id });
         }
     }
 
@@ -278,7 +278,7 @@ impl Run {
         }
     }
 
-    fn status(&self, held: Held) -> LeaseStatus {
+    fn status(&self, held: Lease) -> LeaseStatus {
         let lease = self.expected.get(&held.id).and_then(|expected| expected.lease);
         if lease == Some(held.lease_id) { LeaseStatus::Held } else { LeaseStatus::Lost }
     }

@@ -24,7 +24,7 @@ use outboxd_core::failure::{
 };
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, Jitter, Held, Order, Outcome, Reason, RetryPolicy,
+    Attempt, AttemptRecord, Blame, Claim, Jitter, Lease, Order, Outcome, Reason, RetryPolicy,
     Settlement, Target, Transition, admit, in_doubt,
 };
 use outboxd_store::delivery::DeliveryStore;
@@ -259,7 +259,7 @@ impl Attempts {
             store: self.store.clone(),
             leases: self.leases.clone(),
             runtime: self.runtime.clone(),
-            original_lease: Held { id: claim.message.id, lease_id: claim.lease_id },
+            original_lease: Lease { id: claim.message.id, lease_id: claim.lease_id },
         });
         // Make sure that the lease is on the database's disk. If a crash undid the claim, nothing
         // would show that the call was made, and it would be repeated.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_base::plugins::CheckpointError;
 use outboxd_base::plugins::Checkpoints;
-use outboxd_core::{Checkpoint, Held, LeaseStatus, MessageId};
+use outboxd_core::{Checkpoint, Lease, LeaseStatus, MessageId};
 use outboxd_store::OutboxError;
 use outboxd_store::delivery::DeliveryStore;
 use tokio::runtime::Handle;
@@ -19,7 +19,7 @@ pub struct LeasedCheckpoints {
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub runtime: Handle,
     /// The lease under which the call started. [`Leases::current`] finds the one that it has now.
-    pub original_lease: Held,
+    pub original_lease: Lease,
 }
 
 #[async_trait]
@@ -64,7 +64,7 @@ impl LeasedCheckpoints {
     /// midway and the plugin threads may be busy.
     async fn fenced<T, F>(
         &self,
-        statement: impl FnOnce(Arc<dyn DeliveryStore>, Held) -> F,
+        statement: impl FnOnce(Arc<dyn DeliveryStore>, Lease) -> F,
     ) -> Result<T, CheckpointError>
     where
         T: Send + 'static,

@@ -14,7 +14,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::{Held, LeaseStatus, Settlement};
+use outboxd_core::{Lease, LeaseStatus, Settlement};
 use outboxd_store::OutboxError;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -168,7 +168,7 @@ impl Isolator {
     /// locked row needs no renewal, because nobody can claim it.
     async fn renew(&mut self) {
         let parts = self.splitting.iter().chain(self.locked.iter().map(|(part, _)| part));
-        let mut leases: Vec<Held> = parts.flat_map(ResultBatch::leases).collect();
+        let mut leases: Vec<Lease> = parts.flat_map(ResultBatch::leases).collect();
         // A statement takes each message only once, so remove duplicates.
         let mut seen = HashSet::new();
         leases.retain(|held| seen.insert(held.id));
@@ -195,7 +195,7 @@ impl Isolator {
 
         // Keep trying to write the results whose leases were renewed.
         for part in self.splitting.iter_mut().chain(self.locked.iter_mut().map(|(part, _)| part)) {
-            let leases: Vec<Held> = part.leases().collect();
+            let leases: Vec<Lease> = part.leases().collect();
             for (_, resources) in
                 leases.iter().zip(&mut part.resources).filter(|(held, _)| renewed.contains(held))
             {

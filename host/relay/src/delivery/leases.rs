@@ -9,7 +9,7 @@
 //! If the database's clock jumps, a relay can claim a message whose call it is still running. The
 //! call then continues under the new lease, because a second call would send a duplicate.
 //!
-//! [`HeldLease`] is the guard that keeps a [`Held`] renewed.
+//! [`HeldLease`] is the guard that keeps a [`Lease`] renewed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::outage::Outage;
-use outboxd_core::{Attempt, Claim, Held, LeaseId, LeaseStatus, MessageId};
+use outboxd_core::{Attempt, Claim, Lease, LeaseId, LeaseStatus, MessageId};
 use outboxd_store::OutboxError;
 use outboxd_store::delivery::DeliveryStore;
 use parking_lot::Mutex;
@@ -58,7 +58,7 @@ struct Renewed {
 pub struct HeldLease {
     leases: Arc<Leases>,
     /// The message, and the lease under which its call started.
-    original: Held,
+    original: Lease,
     /// Cancelled when the lease is lost or has timed out, and by [`Leases::interrupt`].
     pub stop: CancellationToken,
 }
@@ -85,7 +85,7 @@ impl Leases {
     /// Starts tracking the lease of a claim that was requested at `requested_at`.
     pub fn hold(self: &Arc<Self>, claim: &Claim, requested_at: Instant) -> HeldLease {
         let stop = CancellationToken::new();
-        let original = Held { id: claim.message.id, lease_id: claim.lease_id };
+        let original = Lease { id: claim.message.id, lease_id: claim.lease_id };
         let trusted_until = self.trusted_until(requested_at);
         let Claim { lease_id, attempt, lapses, .. } = *claim;
         let lease = Renewed {
@@ -134,12 +134,12 @@ impl Leases {
 
     /// Returns the current lease of the call that started under `original`, or `None` if it is
     /// lost.
-    pub fn current(&self, original: Held) -> Option<Held> {
+    pub fn current(&self, original: Lease) -> Option<Lease> {
         let by_message = self.by_message.lock();
         let lease = by_message
             .get(&original.id)
             .filter(|lease| lease.original_lease_id == original.lease_id)?;
-        Some(Held { lease_id: lease.lease_id, ..original })
+        Some(Lease { lease_id: lease.lease_id, ..original })
     }
 
     /// Returns when a lease requested at `requested_at` stops being trusted.
@@ -171,11 +171,11 @@ impl Leases {
         while end.run_until_cancelled(sleep_until(next_renewal)).await.is_some() {
             let requested_at = Instant::now();
             next_renewal = requested_at + self.duration / 3;
-            let held: Vec<Held> = self
+            let held: Vec<Lease> = self
                 .by_message
                 .lock()
                 .iter()
-                .map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id })
+                .map(|(id, lease)| Lease { id: *id, lease_id: lease.lease_id })
                 .collect();
             if held.is_empty() {
                 let Some(held_since) = end.run_until_cancelled(self.wait_until_any_held()).await
@@ -198,7 +198,7 @@ impl Leases {
 
     /// Renews these leases. If a row is locked or the database rejects its update, the batch is
     /// split and retried, so that one row cannot make the other leases expire.
-    async fn renew(&self, held: Vec<Held>) -> Result<(), OutboxError> {
+    async fn renew(&self, held: Vec<Lease>) -> Result<(), OutboxError> {
         let mut parts = VecDeque::from([held]);
         let mut row_error = None;
         while let Some(part) = parts.pop_front() {
@@ -208,7 +208,7 @@ impl Leases {
                 Err(error) if error.is_locked() || error.is_refused() => {
                     if part.len() > 1 {
                         parts
-                            .extend(part.chunks(part.len().div_ceil(PARTS)).map(<[Held]>::to_vec));
+                            .extend(part.chunks(part.len().div_ceil(PARTS)).map(<[Lease]>::to_vec));
                     }
                     row_error = Some(error);
                 }
@@ -220,7 +220,7 @@ impl Leases {
 
     /// Extends the leases that a renewal has confirmed, and stops the calls of those that it found
     /// lost.
-    fn apply_renewal(&self, part: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
+    fn apply_renewal(&self, part: &[Lease], statuses: &[LeaseStatus], requested_at: Instant) {
         let mut by_message = self.by_message.lock();
         for (renewed, status) in part.iter().zip(statuses) {
             // Skip a lease whose call has ended meanwhile. If it is reported as lost, that may only

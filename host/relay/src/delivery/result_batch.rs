@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use outboxd_core::{Held, Settlement, Transition};
+use outboxd_core::{Lease, Settlement, Transition};
 use outboxd_store::OutboxError;
 use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
 use tokio::sync::OwnedSemaphorePermit;
@@ -110,10 +110,10 @@ impl ResultBatch {
         self.resources.push(resources);
     }
 
-    pub fn leases(&self) -> impl Iterator<Item = Held> {
+    pub fn leases(&self) -> impl Iterator<Item = Lease> {
         self.settlements
             .iter()
-            .map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
+            .map(|settlement| Lease { id: settlement.id, lease_id: settlement.lease_id })
     }
 
     /// With `successors`, a settle also claims the next messages of its ordered keys.

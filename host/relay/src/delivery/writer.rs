@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, Held, LeaseId, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Claim, Lease, LeaseId, LeaseStatus, MessageId, Settlement};
 use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
 use outboxd_store::{ErrorClass, OutboxError};
 use tokio::time::{Instant, sleep, timeout};
@@ -31,7 +31,7 @@ use super::stall::{Stall, StallGuard};
 const FAILURES_MAX: u32 = 3;
 
 /// A lease that no row has. Renewing it can fail only for a reason that concerns the whole table.
-const NO_LEASE: Held = Held { id: MessageId(Uuid::nil()), lease_id: LeaseId(Uuid::nil()) };
+const NO_LEASE: Lease = Lease { id: MessageId(Uuid::nil()), lease_id: LeaseId(Uuid::nil()) };
 
 /// Claimed messages, each with what its earlier attempts have recorded.
 type Claims = Vec<(Claim, Previous)>;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
 use outboxd_core::{
-    Checkpoint, Claim, KeyPauseCause, Lane, Held, LeaseStatus, Reason, Settlement, Transition,
+    Checkpoint, Claim, KeyPauseCause, Lane, Lease, LeaseStatus, Reason, Settlement, Transition,
     one_line,
 };
 use outboxd_store::delivery::{
@@ -208,17 +208,17 @@ impl DeliveryStore for Metered {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.inner.renew(held, lease).await
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         self.inner.save(held, checkpoint).await
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         self.inner.saved(held).await
     }
 

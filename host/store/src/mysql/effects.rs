@@ -1,7 +1,7 @@
 //! Publishes a settle's copies and follow-ups on MySQL. The other effect of a settle, deleting
 //! checkpoints, is part of `settle.sql`.
 
-use outboxd_core::{Draft, Held};
+use outboxd_core::{Draft, Lease};
 use serde_json::json;
 
 use super::literal::{Sql, fill};
@@ -16,7 +16,7 @@ const COPIES_MAX: usize = 200;
 pub(super) fn publish(
     session: &mut Session<'_>,
     effects: &Effects,
-    is_leased: impl Fn(&Held) -> bool,
+    is_leased: impl Fn(&Lease) -> bool,
 ) {
     let sql = session.sql;
     let copies = Vec::from_iter(effects.copies.iter().filter(|(lease, _)| is_leased(lease)));

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{KEY_FAILURES_MAX, Lane, Held, LeaseId, MessageId, Order};
+use outboxd_core::{KEY_FAILURES_MAX, Lane, Lease, LeaseId, MessageId, Order};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -439,8 +439,8 @@ fn write_keys(
 
 impl LockedMessage {
     /// Returns the message's ID with the ID of its lease, if it has one.
-    pub(super) fn lease(&self) -> Option<Held> {
-        Some(Held { id: MessageId(self.id), lease_id: LeaseId(self.lease_id?) })
+    pub(super) fn lease(&self) -> Option<Lease> {
+        Some(Lease { id: MessageId(self.id), lease_id: LeaseId(self.lease_id?) })
     }
 }
 

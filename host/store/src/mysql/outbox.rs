@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Poll;
 use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Lane, Held, LeaseStatus, MessageId, Settlement};
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
@@ -46,7 +46,7 @@ impl DeliveryStore for MySql {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let renew = |(lease_id, ids): (Uuid, Sql)| {
@@ -57,13 +57,13 @@ impl DeliveryStore for MySql {
         Ok(self.write_if_leased(held, writes).await?.statuses)
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         let save =
             fill!(self.sql.save_checkpoint, held.id.0, held.lease_id.0, checkpoint.to_column());
         self.checkpoints.execute(save).await.map(lease_status)
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         let mut rows = self
             .checkpoints
             .rows(fill!(self.sql.load_checkpoint, held.id.0, held.lease_id.0))
@@ -206,7 +206,7 @@ struct Writes {
     statements: Vec<Sql>,
     effects: Effects,
     /// How each message's result changes its key.
-    key_updates: HashMap<Held, KeyUpdate<String>>,
+    key_updates: HashMap<Lease, KeyUpdate<String>>,
     /// The ordered topics in which slots are freed.
     freed_lanes: Vec<Lane>,
     successors: Option<Successors>,
@@ -263,11 +263,11 @@ impl MySql {
         let mut key_updates = HashMap::new();
         for change in &changes {
             if has_keys && change.updates_key() {
-                let lease = Held { id: change.id, lease_id: change.lease_id };
+                let lease = Lease { id: change.id, lease_id: change.lease_id };
                 key_updates.insert(lease, KeyUpdate::of(hex(change.id.0), change));
             }
         }
-        let held: Vec<Held> = settlements.iter().map(fence).collect();
+        let held: Vec<Lease> = settlements.iter().map(fence).collect();
         let statements = self.statements(&changes);
         let effects = effects.clone();
         let successors = successors.cloned();
@@ -321,7 +321,7 @@ impl MySql {
     /// trip, unless it must update keys or publish messages.
     async fn write_if_leased(
         &self,
-        held: &[Held],
+        held: &[Lease],
         writes: Writes,
     ) -> Result<Settled, OutboxError> {
         let locks: Vec<Sql> = by_lease(held)
@@ -369,7 +369,7 @@ impl MySql {
 }
 
 /// Groups the message IDs by lease ID. All messages of one claim have the same lease ID.
-fn by_lease(held: &[Held]) -> impl Iterator<Item = (Uuid, Sql)> {
+fn by_lease(held: &[Lease]) -> impl Iterator<Item = (Uuid, Sql)> {
     group_by(held, |lease| lease.lease_id.0)
         .into_iter()
         .map(|(lease_id, held)| (lease_id, list(held.iter().map(|lease| lease.id.0))))

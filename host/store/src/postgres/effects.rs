@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use outboxd_core::Held;
+use outboxd_core::Lease;
 use serde_json::json;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::{PgArguments, PgConnection};
@@ -72,7 +72,7 @@ impl Postgres {
 
     /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are
     /// no leases.
-    fn fenced<'a>(&self, sql: &Arc<str>, leases: impl Iterator<Item = &'a Held>) -> Option<Query> {
+    fn fenced<'a>(&self, sql: &Arc<str>, leases: impl Iterator<Item = &'a Lease>) -> Option<Query> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
             leases.map(|held| (held.id.0, held.lease_id.0)).unzip();
         let query = sqlx::query(AssertSqlSafe(sql.clone()));
@@ -81,6 +81,6 @@ impl Postgres {
 }
 
 /// Collects one field of each row, to bind it as an array.
-fn column<'a, R, T>(rows: &'a [(Held, R)], field: impl Fn(&'a R) -> T) -> Vec<T> {
+fn column<'a, R, T>(rows: &'a [(Lease, R)], field: impl Fn(&'a R) -> T) -> Vec<T> {
     rows.iter().map(|(_, row)| field(row)).collect()
 }

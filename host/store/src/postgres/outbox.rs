@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::{Poll, Starts};
 use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{
-    Checkpoint, KEY_FAILURES_MAX, Lane, Held, LeaseStatus, MessageId, Order, Settlement,
+    Checkpoint, KEY_FAILURES_MAX, Lane, Lease, LeaseStatus, MessageId, Order, Settlement,
 };
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
@@ -46,7 +46,7 @@ impl DeliveryStore for Postgres {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
@@ -69,7 +69,7 @@ impl DeliveryStore for Postgres {
         lease_statuses(held.iter().copied(), rows)
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
         let rows = self
@@ -81,7 +81,7 @@ impl DeliveryStore for Postgres {
         Ok(lease_status(rows))
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0);
         self.checkpoints

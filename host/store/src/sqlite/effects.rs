@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use outboxd_core::{Draft, Held};
+use outboxd_core::{Draft, Lease};
 use serde_json::{Value, json};
 
 use super::Statements;
@@ -35,7 +35,7 @@ pub(super) fn statements(sql: &Statements, effects: &Effects) -> Vec<(Arc<str>, 
 }
 
 /// Adds the message ID and lease ID to a row, so that the statement can check the lease.
-fn fenced(held: &Held, mut row: Value) -> Value {
+fn fenced(held: &Lease, mut row: Value) -> Value {
     row["id"] = held.id.to_string().into();
     row["lease_id"] = super::outbox::lease_text(held.lease_id).into();
     row

@@ -11,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{Checkpoint, Lane, Held, LeaseId, LeaseStatus, MessageId, Order, Settlement};
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
@@ -45,7 +45,7 @@ impl DeliveryStore for Sqlite {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let pairs: Vec<_> = sorted_by_id(held)
@@ -63,7 +63,7 @@ impl DeliveryStore for Sqlite {
         lease_statuses(held.iter().copied(), rows)
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query
             .bind(held.id.to_string())
@@ -78,7 +78,7 @@ impl DeliveryStore for Sqlite {
         ))
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id));
         self.read(move |connection| Box::pin(query.fetch_optional(connection)))

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position, Previous};
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, Lane, Held, LeaseId,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, Lane, Lease, LeaseId,
     LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
 };
 
@@ -41,7 +41,7 @@ impl DeliveryStore for MemoryStore {
 
     async fn renew(
         &self,
-        held: &[Held],
+        held: &[Lease],
         lease: Duration,
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let mut table = self.table();
@@ -58,7 +58,7 @@ impl DeliveryStore for MemoryStore {
             .collect())
     }
 
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
+    async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
         let mut table = self.table();
         let row = table.leased_row(held.id, held.lease_id);
         let Some(row) = row else { return Ok(LeaseStatus::Lost) };
@@ -66,7 +66,7 @@ impl DeliveryStore for MemoryStore {
         Ok(LeaseStatus::Held)
     }
 
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
+    async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError> {
         Ok(match self.table().leased_row(held.id, held.lease_id) {
             Some(row) => (LeaseStatus::Held, row.checkpoint.clone()),
             None => (LeaseStatus::Lost, None),
@@ -252,7 +252,7 @@ impl ClaimOperations for MemoryStore {
             due.sort_unstable();
             for (_, id) in due.into_iter().take(lane.slots as usize) {
                 let lease_id = table.next_lease();
-                claims.extend(self.lease(&mut table, Held { id, lease_id }, lane, terms.lease));
+                claims.extend(self.lease(&mut table, Lease { id, lease_id }, lane, terms.lease));
             }
         }
         claims.sort_by_key(|(claim, _)| claim.message.id);
@@ -320,7 +320,7 @@ impl MemoryStore {
     fn lease(
         &self,
         table: &mut Table,
-        Held { id, lease_id }: Held,
+        Lease { id, lease_id }: Lease,
         lane: &Lane,
         lease: Duration,
     ) -> Option<ClaimedMessage> {
@@ -380,7 +380,7 @@ impl MemoryStore {
             }
             self.lease(
                 table,
-                Held { id, lease_id: lease_of_successor(successors, id) },
+                Lease { id, lease_id: lease_of_successor(successors, id) },
                 lane,
                 terms.lease,
             )

@@ -1,6 +1,6 @@
 //! The delivery loop: it claims due messages, calls their plugins, and writes the results.
 //!
-//! Each outbox has its own loop (`relay.rs`), and `dispatcher.rs` has what the loops share. A
+//! Each outbox has its own loop (`relay/`), and `dispatcher.rs` has what the loops share. A
 //! message passes through these files:
 //!
 //! ```text

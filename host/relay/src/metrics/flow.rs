@@ -75,6 +75,33 @@ impl Failed {
     }
 }
 
+/// Returns the topics that have stopped, or soon will. A plugin's topics also count together, since
+/// each may have few messages.
+pub(super) fn stopped_topics(
+    failed: &HashMap<String, Vec<Failed>>,
+    last_deliveries: &HashMap<Arc<str>, Instant>,
+    plugin_of: impl Fn(&str) -> Option<Arc<str>>,
+    now: Instant,
+) -> Vec<(String, Stop)> {
+    let mut plugins = HashMap::<_, (Vec<Failed>, Option<Instant>)>::new();
+    for (topic, messages) in failed {
+        plugins.entry(plugin_of(topic)).or_default().0.extend_from_slice(messages);
+    }
+    for (topic, at) in last_deliveries {
+        plugins.entry(plugin_of(topic)).and_modify(|(_, last)| *last = Some(*at).max(*last));
+    }
+    let plugins: HashMap<_, _> = (plugins.into_iter())
+        .map(|(plugin, (failed, last))| (plugin, (Stop::of(&failed, last, now), last)))
+        .collect();
+    let stops = failed.iter().filter_map(|(topic, messages)| {
+        let (of_plugin, last) = *plugins.get(&Some(plugin_of(topic)?))?;
+        let own = Stop::of(messages, last_deliveries.get(&**topic).copied(), now);
+        let shares = messages.iter().any(|message| message.began_after(last));
+        Some((topic.clone(), if shares { own.max(of_plugin) } else { own }))
+    });
+    stops.filter(|(_, stop)| *stop != Stop::No).collect()
+}
+
 /// A topic's backlog in one count of the outbox.
 #[derive(Clone, Copy)]
 pub struct Backlog {

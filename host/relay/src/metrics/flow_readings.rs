@@ -10,7 +10,9 @@ use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{EndpointState, OutboxAdmin, OutboxError, Period, TopicStats};
 use tokio::time::Instant;
 
-use super::flow::{Backlog, Failed, SHARE_EVERY, STOPPED_AFTER, Stop, TRACKED_FROM};
+use super::flow::{
+    Backlog, Failed, SHARE_EVERY, STOPPED_AFTER, Stop, TRACKED_FROM, stopped_topics,
+};
 use super::waits::LatestWaits;
 
 const READ_EVERY: Duration = Duration::from_secs(15);
@@ -108,8 +110,16 @@ impl FlowReader {
                 failed.insert(topic.clone(), messages);
             }
         }
+        let plugin_of = |topic: &str| self.handlers.route(topic).map(|route| route.plugin);
+        let decide = || {
+            if failed.is_empty() {
+                return Vec::new();
+            }
+            let last_deliveries = self.waits.flow().last_deliveries.clone();
+            stopped_topics(&failed, &last_deliveries, plugin_of, Instant::now())
+        };
         // The rollups are large, and another relay's deliveries can only rule a stop out.
-        let mut stops = self.decide(&failed);
+        let mut stops = decide();
         for period in Period::ALL {
             let Some(clock) = clock.filter(|_| !stops.is_empty()) else { break };
             // Without the rollups, this relay's own deliveries decide.
@@ -118,7 +128,7 @@ impl FlowReader {
                 let earliest = clock.at(slot * period.slot_ms() - SHARE_EVERY.as_millis() as i64);
                 self.waits.flow().delivered(&rollup.topic.into(), earliest);
             }
-            stops = self.decide(&failed);
+            stops = decide();
         }
         self.needs_rereading |= !stops.is_empty();
         let stopped = stops.into_iter().filter(|(_, stop)| *stop == Stop::Yes);
@@ -158,33 +168,5 @@ impl FlowReader {
                     .and_then(|it| Some(clock.at(it.failing_since_ms?))),
             }
         })))
-    }
-
-    /// Returns the topics that have stopped, or soon will. A plugin's topics also count together,
-    /// since each may have few messages.
-    fn decide(&self, failed: &HashMap<String, Vec<Failed>>) -> Vec<(String, Stop)> {
-        if failed.is_empty() {
-            return Vec::new();
-        }
-        let now = Instant::now();
-        let last_deliveries = self.waits.flow().last_deliveries.clone();
-        let plugin_of = |topic: &str| self.handlers.route(topic).map(|route| route.plugin);
-        let mut plugins = HashMap::<_, (Vec<Failed>, Option<Instant>)>::new();
-        for (topic, messages) in failed {
-            plugins.entry(plugin_of(topic)).or_default().0.extend_from_slice(messages);
-        }
-        for (topic, at) in &last_deliveries {
-            plugins.entry(plugin_of(topic)).and_modify(|(_, last)| *last = Some(*at).max(*last));
-        }
-        let plugins: HashMap<_, _> = (plugins.into_iter())
-            .map(|(plugin, (failed, last))| (plugin, (Stop::of(&failed, last, now), last)))
-            .collect();
-        let stops = failed.iter().filter_map(|(topic, messages)| {
-            let (of_plugin, last) = *plugins.get(&Some(plugin_of(topic)?))?;
-            let own = Stop::of(messages, last_deliveries.get(&**topic).copied(), now);
-            let shares = messages.iter().any(|message| message.began_after(last));
-            Some((topic.clone(), if shares { own.max(of_plugin) } else { own }))
-        });
-        stops.filter(|(_, stop)| *stop != Stop::No).collect()
     }
 }

@@ -1,15 +1,15 @@
-//! One outbox's delivery loop, from its start to its shutdown.
+//! One outbox's delivery loop.
 //!
-//! [`Relay::run`] starts the background tasks, which renew leases, write results and wake waiting
-//! messages. It then carries out the steps that the [`Planner`] chooses: read the due topics,
-//! claim, or wait. At shutdown it releases the queued messages, gives the calls in flight a grace
-//! period, and writes their results.
+//! [`Relay::run`] carries out the steps that the [`Planner`] chooses: read the due topics, claim,
+//! or wait.
 //!
 //! The outboxes of one process share each plugin's slots. If a plugin is busy with other outboxes,
 //! this one joins the plugin's *wait list*, and is notified when it may claim.
 
-use std::collections::HashSet;
-use std::pin::{Pin, pin};
+mod checks;
+mod lifecycle;
+
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,39 +22,23 @@ use outboxd_store::delivery::{DeliveryStore, Scan, WakeCause};
 use outboxd_store::{ClaimTerms, Due, DueTopic, OutboxError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-use tracing::{Instrument as _, Span, info, warn};
+use tracing::warn;
 
+use self::checks::{Check, GuardState, wait_until_schema_is_complete};
 use super::attempt::{Attempts, DrawJitter, LeasedMessage};
 use super::claimer::{ClaimOutcome, Claimer};
 use super::leases::Leases;
 use super::planner::{ClaimRequest, Planner, RelayState, Step, Until, WaitFor, Woken};
-use super::result_batch::ResultBatch;
-use super::results::Results;
 use super::settings::{Concurrency, RelayOptions};
 use super::slots::SlotPool;
-use super::waker::Waker;
-use super::writer::RetryTerms;
-use super::{endpoints, publishing};
 use crate::capacity::{Capacity, ClaimMode, ClaimPlan, Demand};
-
-/// The time between two checks of an outbox that has lost a table. A restore drops all tables
-/// before it creates any, and a relay should not create them in between.
-const RECHECK_EVERY: Duration = Duration::from_secs(5);
-
-/// Extra time after the grace period for interrupted calls to end and for their results to be
-/// written.
-const AFTER_GRACE: Duration = Duration::from_secs(2);
 
 /// A claim's slots stay reserved for three times as long as the previous claim took, within these
 /// two bounds. After that, other outboxes may use them, since this one's database may hang.
 const RESERVED_FOR_MIN: Duration = Duration::from_millis(20);
 const RESERVED_FOR_MAX: Duration = Duration::from_secs(1);
-
-/// How long a successful check of [`Relay::guarded_by`] stays valid.
-const GUARD_VALID_FOR: Duration = Duration::from_secs(1);
 
 /// How a relay shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,15 +84,6 @@ impl SharedState {
     }
 }
 
-/// A check of the database that has to succeed before the loop claims. See [`Relay::rechecking`]
-/// and [`Relay::guarded_by`].
-type Check =
-    Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), OutboxError>> + Send>> + Send + Sync>;
-
-/// A running loop. It returns how the relay stopped, and whether it claimed any message.
-type RunFuture<'a> =
-    Pin<Box<dyn Future<Output = (Stopped, Result<bool, OutboxError>)> + Send + 'a>>;
-
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
     outbox: Option<Arc<str>>,
@@ -125,26 +100,12 @@ pub struct Relay {
     reports: Reports,
 }
 
-/// The state and the background tasks of a running loop, from startup until shutdown.
-struct Tasks {
-    attempts: Arc<Attempts>,
-    end_renewals: CancellationToken,
-    background: TaskTracker,
-}
-
 /// What the loop keeps from one claim to the next.
 #[derive(Default)]
 struct ClaimState {
     claimer: Claimer,
     /// How long the last claim took.
     last_duration: Duration,
-}
-
-/// When the check of [`Relay::guarded_by`] last succeeded, and for which topics.
-#[derive(Default)]
-struct GuardState {
-    at: Option<Instant>,
-    topics: HashSet<Arc<str>>,
 }
 
 impl Relay {
@@ -184,49 +145,6 @@ impl Relay {
         Relay { reports, ..self }
     }
 
-    /// Sets a check that runs after the database has reported a missing table or column. The relay
-    /// claims nothing until `recheck` succeeds. A restore may be in progress, or the outbox may
-    /// have to be created again.
-    pub fn rechecking<F>(self, recheck: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<(), OutboxError>> + Send + 'static,
-    {
-        Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
-    }
-
-    /// Sets a check that has to succeed before the relay claims. It runs again after one second and
-    /// after a database error, since another database may have been restored in this one's place.
-    /// It also runs before the first claim from a topic, which a paused plugin may have gained.
-    pub fn guarded_by<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<(), OutboxError>> + Send + 'static,
-    {
-        Relay { guard: Some(Box::new(move || Box::pin(guard()))), ..self }
-    }
-
-    /// Runs the check of [`Relay::guarded_by`], unless its last success is still valid for this
-    /// claim.
-    async fn check_guard(
-        &self,
-        guard_state: &mut GuardState,
-        request: &ClaimRequest,
-    ) -> Result<(), OutboxError> {
-        /// The most topics that are remembered as checked.
-        const TOPICS_MAX: usize = 100_000;
-        let Some(guard) = &self.guard else { return Ok(()) };
-        let is_recent = guard_state.at.is_some_and(|at| at.elapsed() < GUARD_VALID_FOR);
-        if is_recent && request.topics().all(|topic| guard_state.topics.contains(topic)) {
-            return Ok(());
-        }
-        guard().await?;
-        guard_state.at = Some(Instant::now());
-        if guard_state.topics.len() > TOPICS_MAX {
-            guard_state.topics.clear();
-        }
-        guard_state.topics.extend(request.topics().cloned());
-        Ok(())
-    }
-
     /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are
     /// retried.
     pub async fn run(&self, shutdown: CancellationToken) -> Stopped {
@@ -250,21 +168,6 @@ impl Relay {
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, OutboxError> {
         let (stopped, has_claimed) = self.run_until(Until::NothingIsDue, shutdown, None).await;
         Ok(Once { stopped, has_claimed: has_claimed? })
-    }
-
-    /// Starts the loop, delivers, and stops it again. This is not an `async fn`, which would be
-    /// compiled in each crate that awaits it, and optimized only as much as that crate.
-    fn run_until(
-        &self,
-        until: Until,
-        stop: CancellationToken,
-        grace_starts: Option<CancellationToken>,
-    ) -> RunFuture<'_> {
-        Box::pin(async move {
-            let tasks = self.start(until);
-            let has_claimed = self.deliver(until, &tasks.attempts, &stop).await;
-            (self.shut_down(tasks, grace_starts).await, has_claimed)
-        })
     }
 
     /// Runs the planner's steps until it ends the loop or `stop` is cancelled. Returns whether any
@@ -554,142 +457,6 @@ impl Relay {
             () = attempts.slots.may_claim.notified() => Woken::Room,
         }
     }
-
-    /// Starts the background tasks.
-    fn start(&self, until: Until) -> Tasks {
-        let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer());
-        let end_renewals = CancellationToken::new();
-        let background = TaskTracker::new();
-        let stopping = CancellationToken::new();
-
-        let outages = self.shared.outages.clone();
-        let waker = Arc::new(Waker::new(
-            self.store.clone(),
-            self.plugins.clone(),
-            outages,
-            self.shared.slots.clone(),
-            until,
-        ));
-        let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
-        // Shutdown does not wait for the waker, since it holds no lease.
-        let waking = waker.clone().run(
-            results.changes.woken.clone(),
-            outage("retries", "waking messages"),
-            stopping.clone(),
-        );
-        tokio::spawn(waking.in_current_span());
-
-        // One task renews the leases, and another stops the calls whose lease was not renewed.
-        let leases = self.leases.clone();
-        let end = end_renewals.clone();
-        let renewal_outage = outage("leases", "renewing leases");
-        background
-            .spawn(async move { leases.renew_until(renewal_outage, end).await }.in_current_span());
-        let leases = self.leases.clone();
-        let end = end_renewals.clone();
-        background.spawn(async move { leases.expire_until(end).await }.in_current_span());
-
-        let attempts = Arc::new(Attempts {
-            outbox: self.outbox.clone(),
-            span: Span::current(),
-            store: self.store.clone(),
-            endpoints: Arc::new(endpoints::StoredEndpoints::new(
-                self.store.clone(),
-                tokio::runtime::Handle::current(),
-            )),
-            plugins: self.plugins.clone(),
-            slots: self.shared.slots.add_outbox(),
-            paces_by_default: matches!(self.settings.concurrency, Concurrency::Automatic(_)),
-            leases: self.leases.clone(),
-            results,
-            draw_jitter: self.draw_jitter.clone(),
-            settle_grace: self.settings.lease,
-            running: TaskTracker::new(),
-            stopping,
-            outages: self.shared.outages.clone(),
-            waker,
-            max_lapses: self.settings.max_lapses,
-            follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer()),
-            runtime: tokio::runtime::Handle::current(),
-            suspect_gate: self.shared.suspect_gate.clone(),
-        });
-
-        // The batcher writes results, and may claim their *successors* with them: the next messages
-        // of their ordered keys. It runs until `attempts` is dropped, so it gets a weak reference.
-        let weak_attempts = Arc::downgrade(&attempts);
-        let lease = self.settings.lease;
-        let successor_claim_for = move |batch: &ResultBatch| {
-            weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease)
-        };
-        let terms = RetryTerms { lease, until, stopping: attempts.stopping.clone() };
-        background.spawn(
-            batcher
-                .run(terms, self.reports.clone(), end_renewals.clone(), successor_claim_for)
-                .in_current_span(),
-        );
-        Tasks { attempts, end_renewals, background }
-    }
-
-    /// Waits for calls during the grace period, interrupts those that remain, and writes all
-    /// results. The period starts when `grace_starts` is cancelled, or now if that is `None`.
-    async fn shut_down(&self, tasks: Tasks, grace_starts: Option<CancellationToken>) -> Stopped {
-        let Tasks { attempts, end_renewals, background } = tasks;
-        // The process may outlive this outbox, so lease renewal must also end if the wait below
-        // times out.
-        let _end_on_return = end_renewals.clone().drop_guard();
-        attempts.stopping.cancel();
-        attempts.results.set_round(None);
-        attempts.release_queued();
-        let in_flight: usize = self.shared.slots.with(|capacity, _| {
-            capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum()
-        });
-
-        // Let the calls finish.
-        let calls = attempts.running.clone();
-        calls.close();
-        if let Some(grace_starts) = grace_starts {
-            grace_starts.run_until_cancelled(calls.wait()).await;
-        }
-        let grace_started_at = Instant::now();
-        if in_flight > 0 && !calls.is_empty() {
-            info!(
-                "stopping: {in_flight} calls are in flight and have {:.0?} to finish",
-                self.settings.grace
-            );
-        }
-        let mut interrupted = 0;
-        if timeout(self.settings.grace, calls.wait()).await.is_err() {
-            interrupted = calls.len();
-            warn!(
-                "the grace period is over: interrupting {interrupted} calls and releasing their messages"
-            );
-            self.leases.interrupt();
-        }
-
-        // Write their results.
-        let written = async {
-            calls.wait().await;
-            end_renewals.cancel();
-            // This drops the last sender, so the batcher exits once it has written everything.
-            drop(attempts);
-            background.close();
-            background.wait().await;
-        };
-        // Only the wait times out. A statement in flight is not dropped midway, and ends with the
-        // process.
-        if timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await.is_err()
-        {
-            warn!(
-                "some results could not be written in time; their messages will be redelivered when their leases expire"
-            );
-            return Stopped::Unsettled;
-        }
-        if interrupted == 0 {
-            Stopped::Drained
-        } else {
-            Stopped::Interrupted { calls: interrupted }
-        }
-    }
 }
 
 /// Puts the outbox on the wait lists of these plugins, and takes it off all others.
@@ -697,19 +464,4 @@ fn update_wait_list(attempts: &Attempts, awaited_plugins: &[Arc<str>], is_ready:
     attempts.slots.pool.with(|capacity, now| {
         capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now)
     });
-}
-
-/// Repeats `recheck` until it succeeds, and logs its error whenever that changes. This is safe to
-/// cancel, since a migration holds no lease and can run again.
-async fn wait_until_schema_is_complete(recheck: &Check) {
-    let mut logged: Option<String> = None;
-    loop {
-        sleep(RECHECK_EVERY).await;
-        let Err(error) = recheck().await else { return };
-        let error = error.to_string();
-        if logged.as_ref() != Some(&error) {
-            warn!("delivery waits: {error}");
-            logged = Some(error);
-        }
-    }
 }

@@ -4,9 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
+use pem_rfc7468::{LineEnding, encode_string};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
@@ -53,7 +52,7 @@ impl TlsFiles {
         let builder =
             builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let builder = builder.with_root_certificates(roots);
-        let authorities_pem = to_pem(&authorities);
+        let authorities_pem = to_pem(&authorities)?;
         let Some((chain_path, key_path)) = &self.identity else {
             return Ok(Tls {
                 config: builder.with_no_client_auth(),
@@ -66,7 +65,7 @@ impl TlsFiles {
         let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| {
             format!("{key_path:?} holds no private key; write it as PEM, without a passphrase")
         })?;
-        let identity_pem = Some((to_pem(&chain), key_pem));
+        let identity_pem = Some((to_pem(&chain)?, key_pem));
         let config = builder
             .with_client_auth_cert(chain, key)
             .map_err(|error| format!("{key_path:?} does not go with {chain_path:?}: {error}"))?;
@@ -106,13 +105,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String
         .ok_or_else(|| format!("{path:?} holds no certificate; write it as PEM"))
 }
 
-fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
-    // A line of PEM has 64 characters, which encode 48 bytes.
-    const LINE_BYTES: usize = 48;
-    let block = |certificate: &CertificateDer<'_>| {
-        let lines: Vec<String> =
-            certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
-        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
-    };
-    certificates.iter().map(block).collect()
+fn to_pem(certificates: &[CertificateDer<'_>]) -> Result<String, String> {
+    let block = |der: &CertificateDer<'_>| encode_string("CERTIFICATE", LineEnding::LF, der);
+    certificates.iter().map(block).collect::<Result<_, _>>().map_err(|error| error.to_string())
 }

@@ -133,14 +133,12 @@ fn mask_values(word: &str) -> String {
 
 /// Decodes JSON's `\uXXXX` escapes. They contain digits, so an error that is written in escapes
 /// would otherwise be masked completely.
-fn unescape(text: &str) -> String {
-    let mut parts = text.split("\\u");
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        match part.get(..4).and_then(|hex| char::from_u32(u32::from_str_radix(hex, 16).ok()?)) {
-            Some(char) => plain.extend(std::iter::once(char).chain(part[4..].chars())),
-            None => plain.extend(["\\u", part]),
-        }
+fn unescape(mut text: &str) -> String {
+    let mut plain = String::new();
+    while let Some(next) = text.chars().next() {
+        let (char, length) = crate::parse_unicode_escape(text).unwrap_or((next, next.len_utf8()));
+        plain.push(char);
+        text = &text[length..];
     }
     plain
 }

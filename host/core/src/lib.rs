@@ -88,7 +88,7 @@ pub use rate::{Bucket, Rate};
 pub use routing::Routing;
 pub use subscription::{Spreading, Subscription};
 pub use table::{TableName, backquoted, quoted};
-pub use text::{escape_controls, one_line, safe_text};
+pub use text::{escape_controls, one_line, parse_unicode_escape, safe_text};
 pub use topic::TopicPattern;
 pub use transition::{State, Transition};
 pub use url_credentials::{

@@ -59,6 +59,14 @@ fn needs_escape(char: char) -> bool {
         || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Reads one `\uXXXX` at the start of `text`, or two for a surrogate pair. Returns the character
+/// and the escape's length.
+pub fn parse_unicode_escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+    let char = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
+    Some((char, 6 * char.len_utf16()))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

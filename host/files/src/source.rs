@@ -11,6 +11,8 @@
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 use crate::file::open_regular;
 
 /// The extensions of source files. If a plugin has several such files, the first one counts.
@@ -36,12 +38,8 @@ pub(crate) fn extension_index(path: &Path) -> Option<usize> {
 
 /// Returns whether the file is readable and exports a handler.
 pub fn has_handler(path: &Path) -> bool {
-    read_start_and_end(path).is_ok_and(|mut bytes| {
-        // Removing NUL bytes makes UTF-16 searchable, so that such a plugin gets an error instead
-        // of being ignored.
-        bytes.retain(|byte| *byte != 0);
-        exports_handle(&String::from_utf8_lossy(&bytes))
-    })
+    // A byte order mark selects UTF-16, so that such a plugin gets an error and isn't ignored.
+    read_start_and_end(path).is_ok_and(|bytes| exports_handle(&UTF_8.decode(&bytes).0))
 }
 
 /// Reads the whole file, or only its start and its end if it is too large to load.
@@ -71,9 +69,8 @@ pub(crate) fn exports_handle(text: &str) -> bool {
 
 /// Returns whether a new statement can start after the text `before`.
 fn starts_statement(before: &str) -> bool {
-    // Skip indentation and a byte order mark. The mark of UTF-16 was decoded as replacement
-    // characters.
-    let before = before.trim_end_matches([' ', '\t', '\u{feff}', char::REPLACEMENT_CHARACTER]);
+    // Skip indentation and a byte order mark.
+    let before = before.trim_end_matches([' ', '\t', '\u{feff}']);
     before.is_empty() || before.ends_with(['\n', '\r', ';', '}', ')']) || before.ends_with("*/")
 }
 

@@ -5,6 +5,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use outboxd_core::parse_unicode_escape;
+
 /// The most levels of escapes that are decoded. That is enough for a URL inside a JSON response
 /// that a plugin quotes in JSON again.
 const DEPTH_MAX: usize = 3;
@@ -65,7 +67,7 @@ fn parse_escape(text: &str) -> Option<(char, usize)> {
     match text.as_bytes() {
         [b'%', ..] => parse_percent(text),
         [b'\\', b'u', b'{', ..] => parse_code_point(text, 3, b'}', 16),
-        [b'\\', b'u', ..] => parse_utf16(text),
+        [b'\\', b'u', ..] => parse_unicode_escape(text),
         [b'\\', b'n', ..] => Some(('\n', 2)),
         [b'\\', b'r', ..] => Some(('\r', 2)),
         [b'\\', b't', ..] => Some(('\t', 2)),
@@ -92,13 +94,6 @@ fn parse_percent(text: &str) -> Option<(char, usize)> {
         }
     }
     None
-}
-
-/// Reads one `\uXXXX`, or two for a surrogate pair.
-fn parse_utf16(text: &str) -> Option<(char, usize)> {
-    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
-    let char = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
-    Some((char, 6 * char.len_utf16()))
 }
 
 /// Reads a code point whose digits start at `start` and end with `end`.

@@ -148,19 +148,11 @@ impl BodyPrefix {
         self.is_complete() && str::from_utf8(&self.prefix).is_ok()
     }
 
-    /// Returns the captured bytes as text, or `None` if they are empty or binary. Binary data is
-    /// not recorded, because it can't be searched for secrets.
+    /// Returns the captured bytes as text, or `None` if they are empty or contain NUL. Such binary
+    /// data is not recorded, because it can't be searched for secrets.
     pub fn text(&self) -> Option<Cow<'_, str>> {
-        let text: Cow<'_, str> = match str::from_utf8(&self.prefix) {
-            Ok(text) => text.into(),
-            // The capture ended in the middle of a character.
-            Err(error) if error.error_len().is_none() && !self.is_complete() => {
-                self.prefix.utf8_chunks().next()?.valid().into()
-            }
-            Err(_) if is_legacy_text(&self.prefix) => String::from_utf8_lossy(&self.prefix),
-            Err(_) => return None,
-        };
-        (!text.is_empty() && !text.contains('\0')).then_some(text)
+        let is_text = !self.prefix.is_empty() && !self.prefix.contains(&0);
+        is_text.then(|| String::from_utf8_lossy(&self.prefix))
     }
 
     pub fn redacted(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {
@@ -188,15 +180,6 @@ impl BodyPrefix {
             self.decompressed(self.limit as usize).redacted(redactor);
         Content { body: text, body_cut: is_truncated, body_bytes, ..Content::default() }
     }
-}
-
-/// Recognizes text in an encoding such as Latin-1, whose ASCII characters are enough to read an
-/// error.
-fn is_legacy_text(bytes: &[u8]) -> bool {
-    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    let is_mostly_ascii =
-        || bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4;
-    !bytes.iter().any(is_control) && is_mostly_ascii()
 }
 
 /// Redacts a string and truncates it to [`HEADER_BYTES_MAX`].

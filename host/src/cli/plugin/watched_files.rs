@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use outboxd_base::input;
 use outboxd_plugin::COMPONENT_BYTES_MAX;
+use wildmatch::WildMatch;
 
 /// The names that are never watched: dependencies, caches, and editors' temporary files.
 const IGNORED: [&str; 8] =
@@ -124,31 +125,15 @@ impl WatchedFiles {
     }
 }
 
-/// Applies a line of `.gitignore` to a path within the folder. Only `*` is special. A pattern
-/// without a slash matches the name of a file or folder at any depth.
+/// Applies a line of `.gitignore` to a path within the folder. Only `*` and `?` are special. A
+/// pattern without a slash matches the name of a file or folder at any depth.
 fn ignores(pattern: &str, path: &str) -> bool {
     let pattern = pattern.trim_start_matches("**/").trim_end_matches('/');
     if pattern.contains('/') {
-        matches_glob(pattern.trim_start_matches('/'), path)
+        WildMatch::new(pattern.trim_start_matches('/')).matches(path)
     } else {
-        matches_glob(pattern, path.rsplit('/').next().unwrap_or(path))
+        WildMatch::new(pattern).matches(path.rsplit('/').next().unwrap_or(path))
     }
-}
-
-/// Matches a string against a pattern in which `*` stands for any characters.
-fn matches_glob(pattern: &str, text: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let Some(mut unmatched) = text.strip_prefix(start).and_then(|text| text.strip_suffix(end))
-    else {
-        return false;
-    };
-    // The parts between the stars must occur in order.
-    for part in middle.split('*') {
-        let Some((_, after)) = unmatched.split_once(part) else { return false };
-        unmatched = after;
-    }
-    true
 }
 
 #[cfg(test)]

@@ -122,10 +122,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   };
   const settings = new Map(Object.entries(given.settings ?? {}).map(([name, value]) => [name, String(value)]));
   const secrets = new Map(Object.entries(given.secrets ?? {}));
-  const reserved = new Map([
-    ['outboxd:secrets', [...secrets.keys()].join('\n')],
-    ['outboxd:kafka-options', ''],
-  ]);
+  const reserved = new Map([['outboxd:secrets', [...secrets.keys()].join('\n')]]);
   for (const [name, value] of Object.entries(given.settings ?? {}))
     reserved.set(`outboxd:setting-type:${name}`, typeOf(name, value));
   // In a relay, placeholders are random, so data can't contain one.

@@ -5,9 +5,7 @@ use serde::Serialize;
 
 use crate::bindings::outboxd::plugin::brokers::{self, SendError};
 pub use crate::bindings::outboxd::plugin::brokers::{Outgoing, Protocol, protocol_of};
-use crate::{
-    Failure, Outcomes, add_default_header, cancel, context, optional_setting, retry, to_json,
-};
+use crate::{Failure, Outcomes, add_default_header, cancel, context, retry, to_json};
 
 /// The released WIT record can't get new fields, so a Kafka record's options are passed as headers
 /// with this prefix.
@@ -98,14 +96,6 @@ impl Draft<'_> {
 
     /// Sends the message with the trace context, and fails as [`send`] does.
     pub fn send(mut self) -> Result<(), Failure> {
-        let has_options =
-            self.message.headers.iter().any(|(name, _)| name.starts_with(KAFKA_PREFIX));
-        if has_options && optional_setting("outboxd:kafka-options").is_none() {
-            return Err(retry(
-                "this relay would ignore the options of a Kafka record; upgrade it",
-                None,
-            ));
-        }
         if let Some(parent) = context::traceparent() {
             add_default_header(&mut self.message.headers, "traceparent", parent);
         }

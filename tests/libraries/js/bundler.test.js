@@ -110,8 +110,8 @@ test('polyfills give the results of Node.js', async () => {
   assert.deepEqual(actual, JSON.parse(JSON.stringify(await results(api))));
 });
 
-test('a handler without libraries gets no polyfills, and may import the SDK as older projects do', async () => {
-  const handler = "import { log } from './outboxd.js';\n// No Buffer or process.\nexport const handle = () => log('hello');";
+test('a handler without libraries gets no polyfills', async () => {
+  const handler = "import { log } from 'outboxd';\n// No Buffer or process.\nexport const handle = () => log('hello');";
 
   const { folder, stderr } = await build({ 'plugin.js': handler });
 

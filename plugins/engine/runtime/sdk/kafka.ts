@@ -2,7 +2,6 @@
 import type { KafkaOptions } from 'outboxd';
 import type { Pairs } from '../host.ts';
 import { host } from '../host.ts';
-import { retry } from './failures.ts';
 
 const isSchema = (value: unknown) => typeof value === 'string';
 
@@ -27,8 +26,6 @@ export function kafkaHeaders(options: KafkaOptions, known: string): Pairs {
     if (!isValid(value)) throw new TypeError(`${name} must be ${expected}`);
     headers.push([`outboxd:kafka-${header}`, String(value)]);
   }
-  if (headers.length > 0 && host.setting('outboxd:kafka-options') === undefined)
-    throw retry('this relay would ignore the options of a Kafka record; upgrade it');
   return headers;
 }
 

@@ -1,5 +1,4 @@
 // An esbuild plugin that resolves Node.js modules to polyfills, and turns what has no polyfill into a clear error.
-import { existsSync } from 'node:fs';
 import { createRequire, isBuiltin } from 'node:module';
 import { join } from 'node:path';
 import { BUNDLER, isOwnCode } from './project.mjs';
@@ -62,12 +61,6 @@ const ADVICE = [
 export const modules = (code) => ({
   name: 'outboxd',
   setup(build) {
-    // Handlers from older projects import the SDK as a file.
-    build.onResolve({ filter: /^\.\.?\/(.*\/)?outboxd\.[jt]s$/ }, ({ path, resolveDir }) => {
-      const exists = ['js', 'ts'].some((ending) => existsSync(join(resolveDir, path.slice(0, -2) + ending)));
-      return exists ? undefined : { path: 'outboxd', external: true };
-    });
-
     // readable-stream asks for the npm package, whose nextTick waits for a timer.
     build.onResolve({ filter: /^process\/$/ }, () => ({ path: 'process', namespace: 'node' }));
 

@@ -3,10 +3,6 @@
 from dataclasses import dataclass, fields
 from typing import Literal
 
-from wit_world.imports import store
-
-from .answers import retry
-
 KeyConverter = Literal["string", "json", "hex"]
 ValueConverter = Literal["string", "json"]
 
@@ -37,8 +33,6 @@ def key_and_headers(key: object, options: KafkaOptions) -> tuple[object, list[tu
                 raise TypeError("a binary key has no key_converter: leave it out") from None
             key = key.hex()
             given["key_converter"] = "hex"
-    if given and store.get("outboxd:kafka-options") is None:
-        raise retry("this relay would ignore the options of a Kafka record; upgrade it")
     return key, [header_of(name, value) for name, value in given.items()]
 
 

@@ -136,7 +136,7 @@ class FakeHost:
     def functions(self) -> dict[ModuleType, dict[str, Callable[..., Any]]]:
         """Returns the contract's functions by interface."""
         texts = {name: encoded(value).decode() for name, value in self.settings.items()}
-        reserved = {"outboxd:secrets": "\n".join(self.secrets or ()), "outboxd:kafka-options": "", DEFAULT_KEY: DEFAULT_KEY}
+        reserved = {"outboxd:secrets": "\n".join(self.secrets or ()), DEFAULT_KEY: DEFAULT_KEY}
         for name, value in self.settings.items():
             reserved[f"outboxd:setting-type:{name}"] = next(
                 text for kind, text in SETTING_TYPES.items() if isinstance(value, kind)

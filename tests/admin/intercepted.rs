@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, Draft, MessageId};
 use outboxd_fakes::MemoryStore;
+use outboxd_store::PauseChange;
 use outboxd_store::*;
 use uuid::Uuid;
 
@@ -93,8 +94,7 @@ forward! {
 forward! {
     OutboxDeploys {
         plugin_pauses() -> Vec<PluginPause>;
-        add_plugin_pause(pause: &PluginPause) -> ();
-        remove_plugin_pause(pause: &PluginPause) -> ();
+        change_pauses(required: Option<&PluginPause>, changes: &[PauseChange]) -> bool;
         proofs() -> Vec<String>;
         add_proof(plugin: &str, id: &str) -> ();
         loaded_plugins(environment: &str) -> Vec<String>;

@@ -8,6 +8,7 @@ use serde_json::json;
 
 crate::on_every_database! {
     a_pause_covers_new_topics_and_a_resume_keeps_earlier_pauses,
+    a_relay_that_started_during_a_pause_does_not_undo_the_resume,
 }
 
 /// Installs the subscribers `warehouse` and `crm`.
@@ -54,6 +55,26 @@ fn a_pause_covers_new_topics_and_a_resume_keeps_earlier_pauses(stage: Stage) {
     run("run --once");
 
     assert_eq!(received(&target, "/warehouse"), [1, 2, 4]);
+}
+
+fn a_relay_that_started_during_a_pause_does_not_undo_the_resume(stage: Stage) {
+    let target = subscribers(&stage);
+    // With many topics, a resume that isn't atomic is half done when the relay wakes.
+    let topics = Vec::from_iter((0..40).map(|number| format!("mail.{number}")));
+    let manifest = format!(
+        "component = 'builtin:webhook'\ntopics = {topics:?}\ngrants.hosts = ['http://127.0.0.1:*']\nsettings.url = '{}'",
+        target.url("/mail")
+    );
+    std::fs::write(stage.plugins().join("mail.toml"), manifest).unwrap();
+    for (number, topic) in topics.iter().enumerate() {
+        stage.publish(topic, &number.to_string());
+    }
+    stage.outboxd(&["pause", "--plugin", "mail"]).ok();
+    let _relay = stage.relay();
+
+    stage.outboxd(&["resume", "--plugin", "mail"]).ok();
+
+    assert!(wait_for(PATIENCE, || received(&target, "/mail").len() == topics.len()));
 }
 
 #[test]

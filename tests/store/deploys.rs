@@ -1,7 +1,8 @@
 //! What the store records and looks up for plugin deploys: proofs that a version has delivered, and
 //! the backlog of a key.
 
-use outboxd_core::{MessageId, Transition};
+use outboxd_core::{MessageId, TopicPattern, Transition};
+use outboxd_store::{PauseChange, Paused, PluginPause};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database};
 use crate::keys::BLOCK;
@@ -10,9 +11,26 @@ const EARLIER: MessageId = MessageId(uuid::Uuid::nil());
 const LATER: MessageId = MessageId(uuid::Uuid::max());
 
 on_every_database! {
+    a_change_of_pauses_needs_its_required_record
     each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them
     a_key_has_a_backlog_until_its_last_message_has_ended
     a_backlog_that_is_too_long_to_read_may_have_any_key
+}
+
+async fn a_change_of_pauses_needs_its_required_record(store: TestStore) {
+    let admin = &store.admin;
+    let [old, new] = ["mail.*", "sms.*"].map(|pattern| PluginPause {
+        plugin: "mail".into(),
+        paused: Paused::Pattern(TopicPattern::parse(pattern).unwrap()),
+    });
+    let extension = [PauseChange::Add(new.clone())];
+
+    assert!(!admin.change_pauses(Some(&old), &extension).await.unwrap());
+    assert_eq!(admin.plugin_pauses().await.unwrap(), []);
+
+    assert!(admin.change_pauses(None, &[PauseChange::Add(old.clone())]).await.unwrap());
+    assert!(admin.change_pauses(Some(&old), &extension).await.unwrap());
+    assert_eq!(admin.plugin_pauses().await.unwrap(), [old, new]);
 }
 
 async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: TestStore) {

@@ -32,11 +32,17 @@ impl PluginPauses {
         if *self.checked_topics.lock() == topics {
             return Ok(());
         }
-        match extend_to_new_topics(&*self.store, &plugins).await {
-            Err(error) if error.is_temporary() => return Err(error),
-            // Only warn about a permanent error, because returning it would stop all plugins.
-            Err(error) => warn!("cannot pause the new topics of paused plugins: {error}"),
-            Ok(()) => {}
+        loop {
+            match extend_to_new_topics(&*self.store, &plugins).await {
+                Ok(true) => break,
+                Ok(false) => {}
+                Err(error) if error.is_temporary() => return Err(error),
+                // Only warn about a permanent error, because returning it would stop all plugins.
+                Err(error) => {
+                    warn!("cannot pause the new topics of paused plugins: {error}");
+                    break;
+                }
+            }
         }
         *self.checked_topics.lock() = topics;
         Ok(())

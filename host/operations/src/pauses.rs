@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use outboxd_core::{Routing, TopicPattern, endpoint_topic};
-use outboxd_store::{Changed, OutboxAdmin, OutboxError, Paused, Period, PluginPause};
+use outboxd_store::{Changed, OutboxAdmin, OutboxError, PauseChange, Paused, Period, PluginPause};
 
 use super::OperationError;
 use super::actor::{Person, Switch};
@@ -28,19 +28,17 @@ pub async fn pause_topic(
 ) -> Result<Changed, OperationError> {
     check_pausable(topic).map_err(OperationError::Invalid)?;
     check_is_topic(store, topic, plugins, "pause").await?;
-    let mut changed = person.switches(store, topic, Switch::Pause).await?;
     // If the topic was paused with its plugin, remove that record, so that resuming the plugin
     // leaves the topic paused.
-    for pause in store
-        .plugin_pauses()
-        .await?
-        .iter()
-        .filter(|pause| pause.paused == Paused::Topic(topic.into()))
-    {
-        store.remove_plugin_pause(pause).await?;
-        changed = Changed::Yes;
+    let mut records = store.plugin_pauses().await?;
+    records.retain(|pause| pause.paused == Paused::Topic(topic.into()));
+    if records.is_empty() {
+        return Ok(person.switches(store, topic, Switch::Pause).await?);
     }
-    Ok(changed)
+    let mut changes = Vec::from_iter(records.into_iter().map(PauseChange::Remove));
+    changes.push(PauseChange::PauseTopic(topic.into()));
+    let pause = async { Ok(one_if(store.change_pauses(None, &changes).await?)) };
+    Ok(to_changed(person.changes(store, "pause", &format!("topic {topic:?}"), pause).await?))
 }
 
 /// Returns the plugins that get copies of a topic, each with the topic from which it delivers them.
@@ -85,10 +83,11 @@ pub async fn resume_with_plugin(
     topic: &str,
 ) -> Result<Option<String>, OutboxError> {
     let covering = store.plugin_pauses().await?.into_iter().find(|pause| pause.covers(topic));
-    let Some(PluginPause { plugin, .. }) = covering else { return Ok(None) };
-    let pause = PluginPause { plugin, paused: Paused::Topic(topic.into()) };
-    store.add_plugin_pause(&pause).await?;
-    Ok(Some(pause.plugin))
+    let Some(covering) = covering else { return Ok(None) };
+    let pause =
+        PluginPause { plugin: covering.plugin.clone(), paused: Paused::Topic(topic.into()) };
+    let is_paused = store.change_pauses(Some(&covering), &[PauseChange::Add(pause)]).await?;
+    Ok(is_paused.then_some(covering.plugin))
 }
 
 /// Fails if `name` belongs to a plugin and not to a topic. The error shows how to run `command` for
@@ -122,58 +121,63 @@ pub async fn has_messages(store: &dyn OutboxAdmin, topic: &str) -> Result<bool, 
         .any(|stats| stats.topic == topic && stats.live() + stats.dead + stats.delivered > 0))
 }
 
-/// Pauses a plugin. After an error, it is safe to call this again.
+/// Pauses a plugin.
 pub async fn pause_plugin(
     store: &dyn OutboxAdmin,
     person: &Person,
     plugin: &Routing,
 ) -> Result<Changed, OperationError> {
-    let pause =
-        async { Ok(Done { changed: u64::from(add_pauses(store, plugin).await?), more: false }) };
+    let pause = async {
+        let stored = store.plugin_pauses().await?;
+        let changes = changes_to_pause(store, plugin).await?;
+        store.change_pauses(None, &changes).await?;
+        let is_new = |change: &PauseChange| matches!(change, PauseChange::Add(pause) if !stored.contains(pause));
+        Ok(one_if(changes.iter().any(is_new)))
+    };
     Ok(to_changed(
         person.changes(store, "pause", &format!("plugin {:?}", plugin.plugin), pause).await?,
     ))
 }
 
 /// Extends the pause of each paused plugin to the topics that were added to its manifest since.
+/// Returns false if a resume or another relay has changed a pause meanwhile, so that the caller
+/// must try again.
 pub async fn extend_to_new_topics(
     store: &dyn OutboxAdmin,
     plugins: &[Routing],
-) -> Result<(), OutboxError> {
+) -> Result<bool, OutboxError> {
     let pauses = store.plugin_pauses().await?;
     for plugin in plugins {
-        let own_pauses = Vec::from_iter(
-            pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused),
-        );
-        let is_new = |pattern: TopicPattern| !own_pauses.contains(&&Paused::Pattern(pattern));
-        let is_paused = !own_pauses.is_empty();
-        if is_paused && delivered_topics_of(plugin).into_iter().any(is_new) {
-            add_pauses(store, plugin).await?;
+        let own_pauses = || pauses.iter().filter(|pause| pause.plugin == plugin.plugin);
+        let Some(first) = own_pauses().next() else { continue };
+        let is_paused = |pattern| {
+            let paused = Paused::Pattern(pattern);
+            own_pauses().any(|pause| pause.paused == paused)
+        };
+        if !delivered_topics_of(plugin).into_iter().all(is_paused)
+            && !store.change_pauses(Some(first), &changes_to_pause(store, plugin).await?).await?
+        {
+            return Ok(false);
         }
     }
-    Ok(())
+    Ok(true)
 }
 
-/// Stores a plugin's pause, and returns whether anything was added.
+/// Returns the changes that pause a plugin.
 ///
 /// For a plugin with endpoints, `delivered_topics_of` returns only the topic of the endpoints'
 /// copies. So its messages are still copied, and an operator can find the waiting copies by tenant.
-async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, OutboxError> {
-    let existing = store.plugin_pauses().await?;
+async fn changes_to_pause(
+    store: &dyn OutboxAdmin,
+    plugin: &Routing,
+) -> Result<Vec<PauseChange>, OutboxError> {
     let patterns = delivered_topics_of(plugin);
-    let topics = unpaused_topics(store, &patterns).await?.into_iter().map(Paused::Topic);
-    let mut has_changed = false;
-    for paused in topics.chain(patterns.into_iter().map(Paused::Pattern)) {
-        let pause = PluginPause { plugin: plugin.plugin.clone(), paused };
-        // Store the record first. A topic that was paused without one would stay paused when the
-        // plugin is resumed.
-        store.add_plugin_pause(&pause).await?;
-        if let Paused::Topic(topic) = &pause.paused {
-            store.pause(topic).await?;
-        }
-        has_changed |= !existing.contains(&pause);
-    }
-    Ok(has_changed)
+    let topics = unpaused_topics(store, &patterns).await?;
+    let paused =
+        patterns.into_iter().map(Paused::Pattern).chain(topics.iter().cloned().map(Paused::Topic));
+    let records = paused
+        .map(|paused| PauseChange::Add(PluginPause { plugin: plugin.plugin.clone(), paused }));
+    Ok(records.chain(topics.iter().cloned().map(PauseChange::PauseTopic)).collect())
 }
 
 /// Resumes a plugin. This needs no manifest, so it also works for a plugin that was removed during
@@ -184,22 +188,32 @@ pub async fn resume_plugin(
     name: &str,
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
-    let mut own_pauses = store.plugin_pauses().await?;
-    own_pauses.retain(|pause| pause.plugin == name);
+    let mut own_pauses = pauses_of(store, name).await?;
     // Without a pause to lift, report a name that no plugin has.
     if own_pauses.is_empty() {
         find_plugin(name, plugins).map_err(OperationError::Invalid)?;
     }
     let resume = async {
-        for pause in &own_pauses {
-            if let Paused::Topic(topic) = &pause.paused {
-                store.resume(topic).await?;
-            }
-            store.remove_plugin_pause(pause).await?;
+        let was_paused = !own_pauses.is_empty();
+        // A relay may have extended the pause between the read and the transaction.
+        while !own_pauses.is_empty() {
+            let topics = own_pauses.iter().filter_map(|pause| match &pause.paused {
+                Paused::Topic(topic) => Some(PauseChange::ResumeTopic(topic.clone())),
+                Paused::Pattern(_) => None,
+            });
+            let records = own_pauses.iter().cloned().map(PauseChange::Remove);
+            store.change_pauses(None, &Vec::from_iter(records.chain(topics))).await?;
+            own_pauses = pauses_of(store, name).await?;
         }
-        Ok(Done { changed: u64::from(!own_pauses.is_empty()), more: false })
+        Ok(one_if(was_paused))
     };
     Ok(to_changed(person.changes(store, "resume", &format!("plugin {name:?}"), resume).await?))
+}
+
+async fn pauses_of(store: &dyn OutboxAdmin, plugin: &str) -> Result<Vec<PluginPause>, OutboxError> {
+    let mut pauses = store.plugin_pauses().await?;
+    pauses.retain(|pause| pause.plugin == plugin);
+    Ok(pauses)
 }
 
 pub async fn paused_plugins(store: &dyn OutboxAdmin) -> Result<BTreeSet<String>, OutboxError> {
@@ -228,6 +242,10 @@ async fn unpaused_topics(
     });
     topics.retain(|topic| !topic_stats.iter().any(|stats| stats.paused && stats.topic == *topic));
     Ok(topics)
+}
+
+fn one_if(has_changed: bool) -> Done {
+    Done { changed: u64::from(has_changed), more: false }
 }
 
 fn to_changed(done: Done) -> Changed {

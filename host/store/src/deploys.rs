@@ -30,14 +30,28 @@ impl PluginPause {
     }
 }
 
+/// One step of pausing or resuming a plugin.
+#[derive(Clone, Debug)]
+pub enum PauseChange {
+    Add(PluginPause),
+    Remove(PluginPause),
+    PauseTopic(String),
+    ResumeTopic(String),
+}
+
 /// The operations behind deploys. They need only a relay's usual privileges.
 #[async_trait]
 pub trait OutboxDeploys: Send + Sync {
+    /// Always lists the pauses in the same order, in which changes should also lock them.
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, OutboxError>;
 
-    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError>;
-
-    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError>;
+    /// Makes the changes in one transaction, so that a relay never sees a part of them. If
+    /// `required` is set and no longer stored, it changes nothing and returns false.
+    async fn change_pauses(
+        &self,
+        required: Option<&PluginPause>,
+        changes: &[PauseChange],
+    ) -> Result<bool, OutboxError>;
 
     /// Returns the IDs of the plugin versions that have a *proof*: a record that the version has
     /// delivered a message.

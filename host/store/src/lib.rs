@@ -71,7 +71,7 @@ pub use admin::{
     SnapshotHolder, SpacedTopic, TopicStats,
 };
 pub use connect::{Store, primary_url};
-pub use deploys::{OutboxDeploys, Paused, PluginPause};
+pub use deploys::{OutboxDeploys, PauseChange, Paused, PluginPause};
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
 pub use due::{Due, DueTopic};

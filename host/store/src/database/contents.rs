@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::{Lineage, MessageId};
-use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Database, query};
@@ -18,8 +17,7 @@ use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
 use crate::{
-    Changed, Extent, Finished, FinishedMessage, HistoryEntry, Listed, OutboxContents, OutboxError,
-    OutboxRecords as _, RecipientSearch, Remnant, Scanned, Search,
+    Changed, Finished, FinishedMessage, HistoryEntry, OutboxContents, OutboxError, Remnant,
 };
 
 #[async_trait]
@@ -83,8 +81,9 @@ impl<D: Database> OutboxContents for D {
         let first_delay = Duration::ZERO;
         let redrive = query!(self.sql().redrive, &[id][..], limit, spacing, first_delay);
         // The redrive runs only if setting the payload has found the dead letter.
-        let was_dead = self
-            .wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
+        let was_dead = self.wake_relay_after(
+            self.transaction(Some(query!(set_payload, id, payload)), vec![redrive]).await,
+        )?;
         Ok(Changed::from_rows(was_dead.into()))
     }
 

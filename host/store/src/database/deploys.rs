@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Database, Query, Reader, query};
 use crate::text::Text;
-use crate::{OutboxDeploys, OutboxError, Paused, PluginPause};
+use crate::{OutboxDeploys, OutboxError, PauseChange, Paused, PluginPause};
 
 /// The prefix of a [`Proof`], which follows as JSON. The key's length and its closing brace keep
 /// relays from mistaking it for a cancellation.
@@ -86,6 +86,27 @@ fn encode_pause(PluginPause { plugin, paused }: &PluginPause) -> String {
     }
 }
 
+fn pause_query(database: &impl Database, change: &PauseChange) -> Result<Query, OutboxError> {
+    Ok(match change {
+        PauseChange::Add(pause) => {
+            let key = encode_pause(pause);
+            if key.len() > KEY_BYTES_MAX {
+                return Err(OutboxError::refused(format!(
+                    "a topic of plugin {:?} is too long; pause it by its name",
+                    pause.plugin
+                )));
+            }
+            query!(database.sql().add_marker, key)
+        }
+        PauseChange::Remove(pause) => delete_marker(database, encode_pause(pause)),
+        PauseChange::PauseTopic(topic) => {
+            database.check_topic(topic)?;
+            query!(database.sql().pause_topic, topic)
+        }
+        PauseChange::ResumeTopic(topic) => query!(database.sql().resume_topic, topic),
+    })
+}
+
 fn decode_pause(key: &str) -> Option<PluginPause> {
     let (rest, plugin) = key.strip_suffix('"')?.rsplit_once(" \"")?;
     let paused = match rest.strip_prefix(PAUSED_PATTERN) {
@@ -99,25 +120,22 @@ fn decode_pause(key: &str) -> Option<PluginPause> {
 impl<D: Database> OutboxDeploys for D {
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, OutboxError> {
         // Pauses have two prefixes, so list all markers.
-        let keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
+        let mut keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
+        keys.sort_by(|(a,), (b,)| a.0.cmp(&b.0));
         Ok(keys.iter().filter_map(|(key,)| decode_pause(&key.0)).collect())
     }
 
-    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
-        let key = encode_pause(pause);
-        if key.len() > KEY_BYTES_MAX {
-            return Err(OutboxError::refused(format!(
-                "a topic of plugin {:?} is too long; pause it by its name",
-                pause.plugin
-            )));
-        }
-        self.execute(query!(self.sql().add_marker, key)).await?;
-        Ok(())
-    }
-
-    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
-        self.wake_relay_after(self.execute(delete_marker(self, encode_pause(pause))).await)?;
-        Ok(())
+    async fn change_pauses(
+        &self,
+        required: Option<&PluginPause>,
+        changes: &[PauseChange],
+    ) -> Result<bool, OutboxError> {
+        // Deleting the required record and adding it again locks it, in every database.
+        let lock = required.map(|pause| delete_marker(self, encode_pause(pause)));
+        let restore = required.cloned().map(PauseChange::Add);
+        let queries = restore.iter().chain(changes).map(|change| pause_query(self, change));
+        let queries = queries.collect::<Result<_, _>>()?;
+        self.wake_relay_after(self.transaction(lock, queries).await)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, OutboxError> {

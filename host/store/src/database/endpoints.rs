@@ -84,7 +84,11 @@ impl<D: Database> OutboxEndpoints for D {
         );
         // The notification is published in the same transaction, and only if `disable` matched.
         Ok(self.wake_relay_after(
-            self.execute_if(disable, publish_query(self, Uuid::now_v7(), notification)).await,
+            self.transaction(
+                Some(disable),
+                vec![publish_query(self, Uuid::now_v7(), notification)],
+            )
+            .await,
         )?)
     }
 

@@ -33,8 +33,8 @@ use crate::refusals::RefusalLog;
 use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
-    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, OutboxError, RecipientSearch,
-    Requeue, Scanned, Search, SnapshotHolder, Tally,
+    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, OutboxError, Requeue, Scanned,
+    Search, SnapshotHolder, Tally,
 };
 
 /// A statement with the values of its parameters.
@@ -146,9 +146,13 @@ pub(crate) trait Database: Send + Sync {
     /// Like [`Database::execute`], on the connections of [`Reader::Attempt`].
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, OutboxError>;
 
-    /// Runs `first`, and `then` in the same transaction if `first` matched a row. Returns whether
-    /// it did.
-    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, OutboxError>;
+    /// Runs `condition` and then `queries` in one transaction. If there is a condition and it
+    /// matches no row, the queries don't run. Returns whether they ran.
+    async fn transaction(
+        &self,
+        condition: Option<Query>,
+        queries: Vec<Query>,
+    ) -> Result<bool, OutboxError>;
 
     /// Wakes this process's relay.
     fn wake_relay(&self);

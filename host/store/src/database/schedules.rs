@@ -36,9 +36,10 @@ impl<D: Database> OutboxSchedules for D {
             *expires_at_ms,
             id
         );
-        // `execute_if` runs `publish` only if `record_tick` has matched a row.
+        // `publish` runs only if `record_tick` has matched a row.
         self.wake_relay_after(
-            self.execute_if(query!(self.sql().record_tick, schedule, *at_ms), publish).await,
+            self.transaction(Some(query!(self.sql().record_tick, schedule, *at_ms)), vec![publish])
+                .await,
         )
     }
 }

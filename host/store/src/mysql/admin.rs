@@ -25,8 +25,8 @@ use crate::refusals::RefusalLog;
 use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
-    Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, OutboxError, Period,
-    RecipientSearch, Requeue, Scanned, Search, SnapshotHolder, Tally,
+    Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, OutboxError, Period, Requeue,
+    Scanned, Search, SnapshotHolder, Tally,
 };
 
 #[async_trait]
@@ -65,17 +65,23 @@ impl Database for MySql {
         self.checkpoints.execute(to_sql(query)).await
     }
 
-    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, OutboxError> {
-        let first = to_sql(first);
-        let then = to_sql(then);
+    async fn transaction(
+        &self,
+        condition: Option<Query>,
+        queries: Vec<Query>,
+    ) -> Result<bool, OutboxError> {
+        let condition = condition.map(to_sql);
+        let statements = Vec::from_iter(queries.into_iter().map(to_sql));
         let written = self.admin.transact(move |session| {
             Box::pin(async move {
                 session.require_writable();
-                let has_matched = session.execute(first).await? > 0;
-                if has_matched {
-                    session.queue(then);
+                if let Some(condition) = condition
+                    && session.execute(condition).await? == 0
+                {
+                    return Ok(false);
                 }
-                Ok(has_matched)
+                statements.into_iter().for_each(|statement| session.queue(statement));
+                Ok(true)
             })
         });
         written.await

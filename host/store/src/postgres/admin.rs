@@ -27,8 +27,7 @@ use crate::statement::{CommonStatements, Statement};
 use crate::text::Text;
 use crate::{
     ErrorCause, Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary,
-    OutboxAdmin as _, OutboxError, Period, RecipientSearch, Requeue, Scanned, Search,
-    SnapshotHolder, Tally,
+    OutboxAdmin as _, OutboxError, Period, Requeue, Scanned, Search, SnapshotHolder, Tally,
 };
 
 type BoundQuery = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
@@ -74,17 +73,24 @@ impl Database for Postgres {
             .rows_affected())
     }
 
-    /// Runs `then` only if `first` has matched a row, in one transaction. Returns whether it has.
-    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, OutboxError> {
-        let first = self.bind_parameters(first);
-        let then = self.bind_parameters(then);
+    async fn transaction(
+        &self,
+        condition: Option<Query>,
+        queries: Vec<Query>,
+    ) -> Result<bool, OutboxError> {
+        let condition = condition.map(|query| self.bind_parameters(query));
+        let queries = Vec::from_iter(queries.into_iter().map(|query| self.bind_parameters(query)));
         let written = self.admin.transact(move |connection| {
             Box::pin(async move {
-                let has_matched = first.execute(&mut *connection).await?.rows_affected() > 0;
-                if has_matched {
-                    then.execute(&mut *connection).await?;
+                if let Some(condition) = condition
+                    && condition.execute(&mut *connection).await?.rows_affected() == 0
+                {
+                    return Ok(false);
                 }
-                Ok(has_matched)
+                for query in queries {
+                    query.execute(&mut *connection).await?;
+                }
+                Ok(true)
             })
         });
         written.await

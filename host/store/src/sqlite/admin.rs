@@ -22,9 +22,7 @@ use crate::refusals::RefusalLog;
 use crate::row::SummaryRow;
 use crate::statement::CommonStatements;
 use crate::text::Text;
-use crate::{
-    Finished, MessageFilter, OutboxError, Period, RecipientSearch, Requeue, Scanned, Search, Tally,
-};
+use crate::{Finished, MessageFilter, OutboxError, Period, Requeue, Scanned, Search, Tally};
 
 /// The limit at which count_backlog.sql stops counting.
 const LARGE_BACKLOG: i64 = 10_000;
@@ -64,9 +62,29 @@ impl Database for Sqlite {
         Database::execute(self, query).await
     }
 
-    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, OutboxError> {
-        let (changed_by_first, _) = self.execute_both(first, |changed| changed > 0, then).await?;
-        Ok(changed_by_first > 0)
+    async fn transaction(
+        &self,
+        condition: Option<Query>,
+        queries: Vec<Query>,
+    ) -> Result<bool, OutboxError> {
+        let written = self.write(move |connection| {
+            Box::pin(async move {
+                let mut transaction = connection.begin_with("begin immediate").await?;
+                let mut is_met = true;
+                if let Some(condition) = condition {
+                    let done = bind_parameters(condition).execute(&mut *transaction).await?;
+                    is_met = done.rows_affected() > 0;
+                }
+                if is_met {
+                    for query in queries {
+                        bind_parameters(query).execute(&mut *transaction).await?;
+                    }
+                }
+                transaction.commit().await?;
+                Ok(is_met)
+            })
+        });
+        written.await
     }
 
     fn wake_relay(&self) {
@@ -155,10 +173,23 @@ impl Database for Sqlite {
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, OutboxError> {
         let unhold = query!(self.sql.unhold_topic, topic, limit);
         let delete_keys = query!(self.sql.delete_unused_keys, topic, limit);
-        // The keys are deleted only once no held messages remain.
-        let was_last_batch = move |unheld: u64| unheld < u64::from(limit);
-        let (unheld, deleted) = self.execute_both(unhold, was_last_batch, delete_keys).await?;
-        Ok(unheld + deleted)
+        let written = self.write(move |connection| {
+            Box::pin(async move {
+                let mut transaction = connection.begin_with("begin immediate").await?;
+                let mut changed =
+                    bind_parameters(unhold).execute(&mut *transaction).await?.rows_affected();
+                // The keys are deleted only once no held messages remain.
+                if changed < u64::from(limit) {
+                    changed += bind_parameters(delete_keys)
+                        .execute(&mut *transaction)
+                        .await?
+                        .rows_affected();
+                }
+                transaction.commit().await?;
+                Ok(changed)
+            })
+        });
+        written.await
     }
 
     /// Searches the next `window` messages, and returns up to `limit` matches.
@@ -259,32 +290,6 @@ impl Sqlite {
             }
             _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await,
         }
-    }
-
-    /// Runs `first`, and passes the number of rows that it changed to `should_continue`. If that
-    /// returns true, it runs `then` in the same transaction. Returns the number of rows that each
-    /// changed.
-    async fn execute_both(
-        &self,
-        first: Query,
-        should_continue: impl FnOnce(u64) -> bool + Send + 'static,
-        then: Query,
-    ) -> Result<(u64, u64), OutboxError> {
-        let written = self.write(move |connection| {
-            Box::pin(async move {
-                let mut transaction = connection.begin_with("begin immediate").await?;
-                let first =
-                    bind_parameters(first).execute(&mut *transaction).await?.rows_affected();
-                let then = if should_continue(first) {
-                    bind_parameters(then).execute(&mut *transaction).await?.rows_affected()
-                } else {
-                    0
-                };
-                transaction.commit().await?;
-                Ok((first, then))
-            })
-        });
-        written.await
     }
 }
 

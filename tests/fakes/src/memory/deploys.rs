@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 
 use super::MemoryStore;
-use outboxd_store::{OutboxDeploys, OutboxError, PluginPause};
+use outboxd_store::{OutboxDeploys, OutboxError, PauseChange, PluginPause};
 
 #[derive(Default)]
 pub(super) struct Deploys {
@@ -23,17 +23,26 @@ impl OutboxDeploys for MemoryStore {
         Ok(self.table().deploys.pauses.clone())
     }
 
-    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
-        let pauses = &mut self.table().deploys.pauses;
-        if !pauses.contains(pause) {
-            pauses.push(pause.clone());
+    async fn change_pauses(
+        &self,
+        required: Option<&PluginPause>,
+        changes: &[PauseChange],
+    ) -> Result<bool, OutboxError> {
+        let mut table = self.table();
+        if required.is_some_and(|pause| !table.deploys.pauses.contains(pause)) {
+            return Ok(false);
         }
-        Ok(())
-    }
-
-    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
-        self.table().deploys.pauses.retain(|other| other != pause);
-        Ok(())
+        for change in changes {
+            match change {
+                PauseChange::Add(pause) if table.deploys.pauses.contains(pause) => {}
+                PauseChange::Add(pause) => table.deploys.pauses.push(pause.clone()),
+                PauseChange::Remove(pause) => table.deploys.pauses.retain(|other| other != pause),
+                PauseChange::PauseTopic(topic) => _ = table.paused.insert(topic.clone()),
+                PauseChange::ResumeTopic(topic) => _ = table.paused.remove(topic),
+            }
+        }
+        self.signal.raise();
+        Ok(true)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, OutboxError> {

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use crate::mysql::TestMySql;
+use crate::pgbouncer::TestPgBouncer;
 use crate::postgres::block_on_with;
 use crate::process::{SIGTERM, Starter, send_signal, user_id};
 use crate::sql::Session;
@@ -32,18 +33,23 @@ pub struct Stage {
     /// binary, since other databases may need a relay's settings, such as a list of hosts or a
     /// token.
     own_database: Option<String>,
+    /// Set if the binary reaches the database through a pooler in transaction mode.
+    pooled_database: Option<String>,
 }
 
 impl Stage {
     /// For behavior that no database should change: SQLite, unless `OUTBOXD_TEST_DATABASE` is
-    /// `postgres` or `mysql`.
+    /// `postgres`, `pgbouncer` or `mysql`.
     pub fn any() -> Stage {
         match std::env::var("OUTBOXD_TEST_DATABASE").as_deref() {
             Err(_) | Ok("sqlite") => Stage::sqlite(),
             Ok("postgres") => Stage::postgres(),
+            Ok("pgbouncer") => Stage::pgbouncer(),
             Ok("mysql") => Stage::mysql(),
             Ok(other) => {
-                panic!("OUTBOXD_TEST_DATABASE is {other:?}: expected sqlite, postgres or mysql")
+                panic!(
+                    "OUTBOXD_TEST_DATABASE is {other:?}: expected sqlite, postgres, pgbouncer or mysql"
+                )
             }
         }
     }
@@ -56,6 +62,14 @@ impl Stage {
 
     pub fn postgres() -> Stage {
         Stage::new(TempDir::new().expect("a temporary folder"), MIGRATED.postgres())
+    }
+
+    /// PostgreSQL, which the binary reaches through PgBouncer in transaction mode.
+    pub fn pgbouncer() -> Stage {
+        let mut stage = Stage::postgres();
+        stage.pooled_database = Some(TestPgBouncer::shared().url_of(&stage.database));
+        stage.configure("");
+        stage
     }
 
     pub fn mysql() -> Stage {
@@ -77,7 +91,8 @@ impl Stage {
     }
 
     fn new(dir: TempDir, database: String) -> Stage {
-        let stage = Stage { dir, own_database: Some(database.clone()), database };
+        let stage =
+            Stage { dir, own_database: Some(database.clone()), database, pooled_database: None };
         std::fs::create_dir(stage.plugins()).expect("a plugins folder");
         stage.configure("");
         stage
@@ -85,12 +100,13 @@ impl Stage {
 
     /// Writes the configuration: short times, loopback allowed, and `more` at its end.
     pub fn configure(&self, more: &str) {
+        let pooler = self.pooled_database.as_ref().map_or("", |_| "pooler = \"transaction\"\n");
         let text = format!(
-            "database = {:?}\nplugins = {:?}\nadmin = \"off\"\n\
+            "database = {:?}\n{pooler}plugins = {:?}\nadmin = \"off\"\n\
              [relay]\nconcurrency = \"auto\"\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
              [retry]\nmax_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n{more}\n",
-            self.database,
+            self.pooled_database.as_ref().unwrap_or(&self.database),
             self.plugins(),
         );
         std::fs::write(self.config(), text).expect("the configuration is written");

@@ -24,7 +24,9 @@
 --   $23 whether to examine only their copies, which needs the index of those
 -- Each branch of the scope repeats the condition of its partial index. Payloads are compared in the
 -- outer query, so only those in the window are read.
-select e.id, e.place, e.matches, e.tid
+-- The row's address is text, because the driver would look up the type `tid`. Behind a pooler, that
+-- second statement replaces this unnamed one.
+select e.id, e.place, e.matches, e.tid::text as tid
 from (
     select
         m.id,

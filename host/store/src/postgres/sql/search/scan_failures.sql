@@ -20,7 +20,7 @@ from (
 cross join lateral (
     select o.topic, o.state, o.attempts, o.reason, o.last_error, o.history -> -1 as entry
     from {table} as o
-    where o.ctid = e.tid
+    where o.ctid = e.tid::tid
         and o.id is not distinct from e.id
     offset 0
 ) as m

@@ -78,7 +78,16 @@ impl Limits {
 }
 
 fn memory_limit(group: &Path) -> Option<u64> {
-    number(group, "memory.max").or_else(|| number(group, "memory.limit_in_bytes"))
+    number(group, "memory.max")
+        .or_else(|| inherited_limit(group, "memory.limit_in_bytes", "hierarchical_memory_limit"))
+}
+
+/// Reads a limit of version 1. Only `memory.stat` shows the limit of an ancestor that a container
+/// can't see, such as its task on Amazon ECS.
+fn inherited_limit(group: &Path, own_file: &str, stat_field: &str) -> Option<u64> {
+    let inherited = field(&read(&group.join("memory.stat")), stat_field);
+    inherited
+        .map_or_else(|| number(group, own_file), |limit| (limit < UNLIMITED_MIN).then_some(limit))
 }
 
 /// Returns the part of a group's memory that the kernel can't reclaim. Bytes.
@@ -99,7 +108,8 @@ fn swap_left(group: &Path) -> Option<u64> {
         return Some(limit.saturating_sub(number(group, "memory.swap.current")?));
     }
     // Version 1 limits the sum of memory and swap.
-    let limit = number(group, "memory.memsw.limit_in_bytes")?.saturating_sub(memory_limit(group)?);
+    let limit = inherited_limit(group, "memory.memsw.limit_in_bytes", "hierarchical_memsw_limit")?
+        .saturating_sub(memory_limit(group)?);
     Some(limit.saturating_sub(field(&read(&group.join("memory.stat")), "total_swap")?))
 }
 
@@ -177,6 +187,20 @@ mod tests {
     fn a_container_has_its_own_limits_and_its_caches_count_as_free() {
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_2]), [Some(5000), Some(4000), Some(100)]);
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_1]), [Some(4800), Some(3500), Some(100)]);
+    }
+
+    #[test]
+    fn the_limit_of_a_hidden_parent_group_applies() {
+        let task = [
+            ("proc/self/cgroup", "4:memory:/ecs/task/container\n"),
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            (
+                "memory/memory.stat",
+                "hierarchical_memory_limit 9000\nhierarchical_memsw_limit 9000\ntotal_rss 8000\ntotal_swap 0\n",
+            ),
+        ];
+
+        assert_eq!(limits(&[&[WITH_SWAP], &task]), [Some(9000), Some(1000), None]);
     }
 
     #[test]

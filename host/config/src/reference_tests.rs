@@ -37,8 +37,10 @@ fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
 }
 
 fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
-    let manifest =
+    let mut manifest =
         Manifest::parse("shop.toml", text, "shop", &Ceiling::default(), &RetryPolicy::default())?;
+    // This only says whether the file has the line `ordered = false`.
+    manifest.accepts_reordering = false;
     Ok(format!("{manifest:#?}"))
 }
 

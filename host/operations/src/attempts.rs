@@ -68,7 +68,7 @@ impl FullStory {
     }
 }
 
-/// What an attempt sent. It is empty if the history entry has no transcript.
+/// What an attempt sent. It is empty for the attempts of older relays.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct AttemptRecord {
     pub exchanges: Vec<RecordedExchange>,

@@ -164,6 +164,19 @@ fn a_blocked_stderr_does_not_stop_delivery() {
     assert_eq!(stage.show(&id)["state"], "delivered");
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_relay_turns_huge_pages_off() {
+    outboxd_test_support::tools::linux_only();
+    let stage = Stage::sqlite();
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    relay.health();
+
+    let status = std::fs::read_to_string(format!("/proc/{}/status", relay.pid())).unwrap();
+
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}
+
 /// The usual limit of 1,024 files is too low, since each connection of a plugin is a file.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]

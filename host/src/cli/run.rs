@@ -36,6 +36,9 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
         capture::announce(config);
     }
     allow_many_files();
+    // With huge pages, a call's first write to its instance would take 2 MiB, and keep them. A
+    // kernel that refuses this, such as gVisor, has none.
+    platform::use_small_pages().ok();
     if let Some(environment) = config.environment.as_deref() {
         // The database then shows these connections as "outboxd (ENVIRONMENT)".
         outboxd_store::name_connections(environment);

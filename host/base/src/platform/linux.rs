@@ -40,6 +40,11 @@ pub fn lower_thread_priority(steps: i32) -> io::Result<()> {
     Ok(())
 }
 
+/// Turns transparent huge pages off for this process.
+pub fn use_small_pages() -> io::Result<()> {
+    Ok(rustix::thread::disable_transparent_huge_pages(true)?)
+}
+
 /// Raises the limit of open files as far as the system allows.
 pub fn allow_many_files() -> io::Result<()> {
     let limit = getrlimit(Resource::Nofile);

@@ -31,6 +31,11 @@ pub fn lower_thread_priority(_steps: i32) -> io::Result<()> {
     Ok(())
 }
 
+/// Does nothing, because macOS has no transparent huge pages.
+pub fn use_small_pages() -> io::Result<()> {
+    Ok(())
+}
+
 pub fn allow_many_files() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, raised_file_limit(getrlimit(Resource::Nofile)))?)
 }

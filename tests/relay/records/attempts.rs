@@ -21,7 +21,7 @@ fn a_result_is_written_whatever_bytes_the_response_contains(stage: Stage) {
     let target = Receiver::start();
     let bodies = [
         b"a\0b".to_vec(),
-        b"\xff\xef\xbf".to_vec(),
+        b"\x12\x80\x01token".to_vec(),
         br#""\ud800 \u0000 ?1""#.to_vec(),
         "€\x01😀".repeat(100_000).into_bytes(),
     ];

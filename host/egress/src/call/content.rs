@@ -148,11 +148,15 @@ impl BodyPrefix {
         self.is_complete() && str::from_utf8(&self.prefix).is_ok()
     }
 
-    /// Returns the captured bytes as text, or `None` if they are empty or contain NUL. Such binary
-    /// data is not recorded, because it can't be searched for secrets.
+    /// Returns the captured bytes as text, or `None` if they are empty or binary. Binary data is
+    /// not recorded, because the redactor can't recognize a token in it.
     pub fn text(&self) -> Option<Cow<'_, str>> {
-        let is_text = !self.prefix.is_empty() && !self.prefix.contains(&0);
-        is_text.then(|| String::from_utf8_lossy(&self.prefix))
+        let text = String::from_utf8_lossy(&self.prefix);
+        // The capture may have ended in the middle of a character.
+        let is_invalid = text.trim_end_matches('\u{fffd}').contains('\u{fffd}');
+        let is_control = |char: char| char.is_ascii_control() && !char.is_ascii_whitespace();
+        let is_binary = text.contains('\0') || is_invalid && text.contains(is_control);
+        (!text.is_empty() && !is_binary).then_some(text)
     }
 
     pub fn redacted(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {

@@ -14,9 +14,6 @@ declare
     ids uuid[];
     originals text[];
     series text[];
-    seen uuid[] := '{}';
-    busy uuid[];
-    counts record;
 begin
     if old_topic is null or old_key is null then
         raise exception 'cancel needs a topic and a key; cancel a message without a key by its ID' using errcode = 'null_value_not_allowed';
@@ -46,28 +43,21 @@ begin
             where kind.is_for_endpoints and e.headers ->> 'outboxd-key' = old_key and e.headers ->> 'outboxd-topic' = old_topic
         ) as m
         cross join lateral (select case when t.topic <> old_topic then m.headers ->> 'outboxd-original' end as id) as o
-        where (t.topic = old_topic or o.id is not null)
-            and m.id <> all (seen);
+        where t.topic = old_topic or o.id is not null;
         if ids is null then
             return;
         end if;
-        -- A later try already holds locks, so it could deadlock if it waited for more. It records a message that another
-        -- transaction has locked, as it does one in flight.
-        busy := array(
-            select w.id
-            from {table} as w
-            where try > 1 and w.id = any (ids) and w.state in ('pending', 'held')
-                and w.id not in (select l.id from {table} as l where l.id = any (ids) and l.state in ('pending', 'held') for update skip locked)
-        );
-        insert into {control} (topic, key)
-        select n.topic, n.id from unnest(topics, ids) as n (topic, id) where n.id = any (busy) order by n.id
-        on conflict do nothing;
-        select * into counts from {withdraw}(
-            array(select n.topic from unnest(topics, ids) as n (topic, id) where n.id <> all (busy)),
-            array(select n.id from unnest(ids) as n (id) where n.id <> all (busy))
-        );
-        in_flight := in_flight + cardinality(busy);
-        select cancelled + counts.cancelled, attempted + counts.attempted, in_flight + counts.in_flight into cancelled, attempted, in_flight;
+        -- A message that another transaction has deleted meanwhile may have a replacement, so start over. The exception releases
+        -- this block's locks. Otherwise the next try would add locks out of order, and could deadlock with another cancel.
+        begin
+            perform from {table} as l where l.id = any (ids) and l.state not in ('processing', 'delivered') order by l.id for update;
+            if (select count(*) from {table} as m where m.id = any (ids)) < cardinality(ids) then
+                raise no_data_found;
+            end if;
+        exception when no_data_found then
+            continue;
+        end;
+        select * into cancelled, attempted, in_flight from {withdraw}(topics, ids);
         -- A follow-up's key has at most 255 bytes.
         insert into {control} (topic, key)
         select old_topic, r.key
@@ -82,11 +72,7 @@ begin
         ) as r (key)
         order by r.key
         on conflict do nothing;
-        -- A message that another transaction has deleted meanwhile may have a replacement.
-        if counts.cancelled + counts.attempted + (select count(*) from {table} as m where m.id = any (ids)) = cardinality(ids) then
-            return;
-        end if;
-        seen := seen || ids;
+        return;
     end loop;
     raise exception 'key % is replaced faster than it can be cancelled', quote_literal(old_key) using errcode = 'serialization_failure';
 end

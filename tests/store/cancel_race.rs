@@ -139,21 +139,19 @@ async fn cancels_and_replaces_of_one_key_do_not_deadlock(store: TestStore) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_cancel_that_holds_locks_does_not_wait_for_a_replacement() {
+async fn a_cancel_that_waits_for_a_replacement_holds_no_later_lock() {
     let store = TestStore::postgres().await;
     let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer')"));
     let cart = TestStore::another_connection(&store).await;
     let blocker = TestStore::another_connection(&store).await;
     let other_cancel = TestStore::another_connection(&store).await;
     let checkout = TestStore::another_connection(&store).await;
-    for statement in ["begin", &replace, "commit", "begin", &replace] {
+    for statement in ["begin", &replace, "commit", "begin", &replace, "select pg_sleep(0.002)"] {
         cart.execute(statement).await.unwrap();
     }
     let plain = store.publish_keyed(&["customer"]).await[0];
-    blocker
-        .execute(&format!("begin; select from outbox where id = '{plain}' for update"))
-        .await
-        .unwrap();
+    let lock_plain = format!("select from outbox where id = '{plain}' for update");
+    blocker.execute(&format!("begin; {lock_plain}")).await.unwrap();
     let lock_the_replacement = async {
         let waiting = "select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
         while store.execute(waiting).await.unwrap() == 0 {
@@ -163,13 +161,14 @@ async fn a_cancel_that_holds_locks_does_not_wait_for_a_replacement() {
         let lock = "begin; select from outbox where headers ? 'outboxd-replace-key' for update";
         other_cancel.execute(lock).await.unwrap();
         blocker.execute("commit").await.unwrap();
+        // Like every cancel, this locks the messages in the order of their IDs.
+        other_cancel.execute(&lock_plain).await.unwrap();
+        other_cancel.execute("rollback").await.unwrap();
     };
 
-    let cancel = tokio::time::timeout(LEASE, checkout.cancel(TOPIC, "customer"));
-    let (found, ()) = tokio::join!(cancel, lock_the_replacement);
+    let (found, ()) = tokio::join!(checkout.cancel(TOPIC, "customer"), lock_the_replacement);
 
-    assert_eq!(found.expect("it doesn't wait").unwrap(), [1, 0, 1]);
-    other_cancel.execute("rollback").await.unwrap();
+    assert_eq!(found.unwrap(), [2, 0, 0]);
     assert_eq!(store.claim(9).await, []);
 }
 

@@ -325,7 +325,7 @@ async fn a_revoked_privilege_is_named_and_a_grant_fixes_it() {
     let store = Store::connect(&options).await.unwrap();
     // These privileges are enough for a relay.
     outboxd_store::check_version(&options).await.unwrap();
-    assert_eq!(migrate(&options).await.unwrap().from, 8);
+    assert_eq!(migrate(&options).await.unwrap().from, 9);
     claim(&store).await.unwrap();
 
     run("revoke update on outbox from relay").await;

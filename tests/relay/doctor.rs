@@ -49,6 +49,21 @@ fn assert_says(finding: &Value, verdict: &str, found: &str, advice: &str) {
     assert!(text("advice").contains(advice), "{finding:#}");
 }
 
+#[test]
+fn doctor_warns_if_every_account_can_read_an_sqlite_file() {
+    let stage = Stage::sqlite();
+    let chmod = |name: &str, mode| {
+        let permissions = std::fs::Permissions::from_mode(mode);
+        std::fs::set_permissions(stage.path().join(name), permissions).unwrap();
+    };
+    chmod("outbox.db", 0o644);
+    chmod(".", 0o755);
+    assert_says(&finding(&stage, "database file"), "warn", "every account", "chmod o-rwx");
+
+    chmod(".", 0o750);
+    assert!(findings(&stage, &[]).iter().all(|finding| finding["check"] != "database file"));
+}
+
 fn execute(url: &str, sql: &str) {
     let url = url.to_owned();
     let sql = sql.to_owned();

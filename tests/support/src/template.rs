@@ -2,6 +2,7 @@
 //! much cheaper than migrating.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -33,7 +34,9 @@ impl Template {
             empty_wal(&url);
             fs::read(original.path().join(SQLITE_FILE)).expect("the migrated database")
         });
-        fs::write(folder.join(SQLITE_FILE), content).expect("the database is copied");
+        let file = folder.join(SQLITE_FILE);
+        fs::write(&file, content).expect("the database is copied");
+        fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("it is private");
         sqlite_url(folder)
     }
 

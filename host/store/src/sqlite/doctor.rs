@@ -1,5 +1,6 @@
 //! The checks of `outboxd doctor` for SQLite. They don't create a missing file.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -56,6 +57,14 @@ pub(crate) async fn examine(options: &StoreOptions) -> Vec<Finding> {
     findings
 }
 
+/// Whether other accounts may read the file, and enter each folder above it.
+fn everybody_can_read(file: &Path) -> bool {
+    let allows = |path: &Path, bit: u32| path.metadata().is_ok_and(|meta| meta.mode() & bit != 0);
+    file.canonicalize().is_ok_and(|file| {
+        allows(&file, 0o004) && file.ancestors().skip(1).all(|folder| allows(folder, 0o001))
+    })
+}
+
 /// Adds the findings of all checks. After an error, `findings` keeps those that were made before
 /// it.
 async fn run_checks(
@@ -72,6 +81,13 @@ async fn run_checks(
             .await?;
     findings.push(Finding::ok("database", format!("SQLite {version}, {}", file.display())));
     findings.push(clock(now_ms, sent_at, SystemTime::now()));
+    if everybody_can_read(file) {
+        findings.push(Finding::warn(
+            "database file",
+            "every account of this machine can read its payloads and secrets",
+            format!("run \"chmod o-rwx\" on {}, and on its -wal and -shm files", file.display()),
+        ));
+    }
     findings.push(match journal.as_str() {
         "wal" => Finding::ok(
             "durability",

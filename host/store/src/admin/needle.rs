@@ -9,7 +9,7 @@
 //! example, it replaces `Ü`, `\u00dc` and `\u00fc` with `ü`.
 
 /// ASCII characters that common JSON encoders escape.
-const OFTEN_ESCAPED: &str = "\"/&<>'+=";
+const OFTEN_ESCAPED: &str = "\"/&<>'+=@`";
 
 /// The most replacements in one statement, since each nests one call deeper. Further characters
 /// match only as typed.

@@ -30,7 +30,6 @@ const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 const QUICK_RESPONSE: Duration = Duration::from_millis(20);
 /// Keeps calls in flight during the migration, and is shorter than their timeout.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
-const NEW_VERSIONS: &str = "select count(*) from outbox_versions where version > 8";
 
 #[test]
 fn each_message_arrives_once_and_in_order_on_postgres() {
@@ -76,24 +75,15 @@ fn upgrade(database: String) {
     let target = Target::start();
     let stage = released_outbox(database, &target.receiver);
     let producers = TOPICS.map(|topic| Producer::start(&stage.database, topic));
-    let old_arguments = ["run", "--plugins", "old"];
-    let mut old_relay = Some(stage.spawn(command(&released(), stage.path(), &old_arguments)));
+    let old_arguments = ["run", "--plugins", "old", "--admin", "127.0.0.1:0"];
+    let old_relay = stage.spawn(command(&released(), stage.path(), &old_arguments));
     target.wait_on_each_topic("a call of the old relay", |request| sender(request) == "old");
 
     let slow_since = Instant::now();
     target.is_slow.store(true, Ordering::SeqCst);
     target.wait_on_each_topic("a call in flight", |request| request.at > slow_since);
-    let migration = stage.outboxd(&["migrate"]);
+    stage.outboxd(&["migrate"]).ok();
     target.is_slow.store(false, Ordering::SeqCst);
-    // A database that can't fence the old relay refuses the migration while a lease is live.
-    if !migration.status.success() {
-        assert!(migration.stderr.contains("lease"), "{}", migration.stderr);
-        assert_eq!(sql::number(&stage.database, NEW_VERSIONS), 0, "a refusal changes nothing");
-        assert!(old_relay.take().unwrap().terminate().0.success());
-        stage.outboxd(&["migrate"]).ok();
-    }
-    // The old relay may continue only on its own schema.
-    let is_old_relay_fenced = sql::number(&stage.database, NEW_VERSIONS) > 0;
     let published_before = producers.each_ref().map(Producer::published);
 
     // The old relay is alone with new messages, until its slow calls have ended.
@@ -101,6 +91,8 @@ fn upgrade(database: String) {
     for (producer, before) in producers.iter().zip(published_before) {
         producer.wait_until_published(before + rounds);
     }
+    let doctor = stage.outboxd(&["doctor", "--admin", &old_relay.admin()]).stdout;
+    assert!(doctor.contains("is too old for this outbox") && !doctor.contains("adopt"), "{doctor}");
     let _new_relays = [stage.relay(), stage.relay()];
     target.wait_on_each_topic("a call of a new relay", |request| sender(request) == "new");
     let published = producers.map(Producer::stop);
@@ -117,7 +109,7 @@ fn upgrade(database: String) {
         let mut numbers: Vec<_> = requests.iter().map(number).collect();
         numbers.sort_unstable();
         assert_eq!(numbers, Vec::from_iter(0..count), "each message of {topic} arrives once");
-        if is_old_relay_fenced && matches!(topic, "ordered" | "webhooks") {
+        if matches!(topic, "ordered" | "webhooks") {
             let taken: Vec<_> = (requests.iter().filter(|request| sender(request) == "old"))
                 .map(number)
                 .filter(|&number| number > before)

@@ -93,7 +93,7 @@ pub use postgres::relays::{foreign_relay, name_connections};
 pub use removal::{MessagesTable, print_removal};
 pub use retries::{ClaimTerms, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
-pub use schema::Migrated;
+pub use schema::{Migrated, UPGRADE_ENVIRONMENT};
 pub use servers::poll::{Member, Poller, Probe};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
 pub use shared_limits::{OutboxLimits, StoredLimit};

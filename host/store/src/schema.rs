@@ -31,10 +31,14 @@ pub(crate) const REPEATABLE_VERSION: i64 = 7;
 /// schema version.
 pub(crate) const REVISION: u32 = 6;
 
-/// The row of the control table with which migration 9 stops the relays that were left running. It
-/// has the form of an environment's stamp, but names no environment.
-pub(crate) const UPGRADE_STAMP: &str =
-    "this outbox belongs to the environment \"upgraded to schema 9: stop this relay\"";
+/// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
+/// Its key is this prefix, the name and a closing quote. Cancellations are in the same table, and
+/// the key's length and that quote keep relays from mistaking the marker for one.
+pub(crate) const ENVIRONMENT_MARKER: &str = "this outbox belongs to the environment \"";
+
+/// Migration 9 adds a stamp with this name, which stops the relays that were left running. It is
+/// not a real environment.
+pub const UPGRADE_ENVIRONMENT: &str = "upgraded to schema 9: stop this relay";
 
 /// Who has started a migration, which decides what it may change.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 use crate::cancellations::IS_CANCELLATION;
 use crate::retries::NOT_CALLED_REASONS;
-use crate::schema::UPGRADE_STAMP;
+use crate::schema::{ENVIRONMENT_MARKER, UPGRADE_ENVIRONMENT};
 use crate::statement::Names;
 use outboxd_core::Reason;
 use outboxd_core::failure::HELD_BACK;
@@ -242,7 +242,7 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
-        names.set("upgrade_stamp", UPGRADE_STAMP);
+        names.set("upgrade_stamp", format!("{ENVIRONMENT_MARKER}{UPGRADE_ENVIRONMENT}\""));
         // Migration 8 has these slots, for a row that nothing reads. They leave it out.
         names.set("stable_ids_stamp", "");
         names.set("is_new", "1 = 0");

@@ -2,7 +2,7 @@
 //! which of its tasks are failing.
 
 use outboxd_admin::operations::format::counted;
-use outboxd_store::Finding;
+use outboxd_store::{Finding, UPGRADE_ENVIRONMENT};
 use serde_json::Value;
 
 use crate::cli::relay_api;
@@ -32,6 +32,11 @@ pub async fn examine(config: &Config, has_admin_flag: bool, known: &[&Finding]) 
     let problems = problems.as_array().map_or(&[][..], Vec::as_slice);
     if problems.is_empty() {
         return vec![Finding::ok(CHECK, format!("the one at {address} reports no problem"))];
+    }
+    // Such a relay takes the upgrade's stamp for an environment, and advises adopting the outbox.
+    if problems.iter().any(|problem| problem.to_string().contains(UPGRADE_ENVIRONMENT)) {
+        let found = format!("the one at {address} is too old for this outbox");
+        return vec![Finding::warn(CHECK, found, "stop it, and start this version instead")];
     }
     list(problems, known, &format!("the admin UI of the relay at {address}"))
 }

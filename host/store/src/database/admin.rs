@@ -14,7 +14,7 @@ use crate::admin::purge::purge_in_batches;
 use crate::admin::waits::{self, FailedMessage};
 use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
 use crate::row::{DetailRow, RateLimitedRow};
-use crate::schema::{Caller, UPGRADE_STAMP, plan};
+use crate::schema::{Caller, ENVIRONMENT_MARKER, UPGRADE_ENVIRONMENT, plan};
 use crate::text::Text;
 use crate::{
     Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary,
@@ -22,11 +22,6 @@ use crate::{
     OutboxDeploys as _, OutboxError, Selection, SnapshotHolder, SpacedTopic, TopicStats,
     TopicWaits,
 };
-
-/// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
-/// Its key is this prefix, the name and a closing quote. Cancellations are in the same table, and
-/// the key's length and that quote keep relays from mistaking the marker for one.
-const ENVIRONMENT_MARKER: &str = "this outbox belongs to the environment \"";
 
 #[async_trait]
 impl<D: Database> OutboxAdmin for D {
@@ -158,8 +153,8 @@ impl<D: Database> OutboxAdmin for D {
             .await?;
         let names = keys
             .iter()
-            .filter(|(key,)| key.0 != UPGRADE_STAMP)
-            .filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
+            .filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'))
+            .filter(|name| *name != UPGRADE_ENVIRONMENT);
         Ok(names.map(str::to_owned).collect())
     }
 

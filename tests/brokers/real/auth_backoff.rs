@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_brokers::{BrokerError, Protocol, Route, TlsFiles};
+use outboxd_brokers::{Protocol, Route, TlsFiles};
 use outboxd_test_support::proxy::Proxy;
 
 use super::auth::secured;

@@ -53,7 +53,7 @@ fn each_error_of_a_broker_can_be_mocked() {
 
 #[test]
 fn a_mocked_broker_has_the_rules_of_its_protocol() {
-    let test_case = json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
+    let test_case = json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "not a valid Kafka topic"}});
 
     assert_eq!(run_test_case(MANIFEST, test_case), Ok(()));
 }

@@ -56,8 +56,11 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
         run_in(&stage, "staging", line).ok();
     }
     assert_eq!(number(&stage.database, "select count(*) from outbox where state = 'pending'"), 1);
-    let script =
-        run_with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
+    let script = run_with(
+        &stage,
+        &[("DATABASE_URL", stage.configured_database())],
+        "messages discard --topic orders",
+    );
     assert!(script.stderr.contains("from DATABASE_URL"), "{}", script.stderr);
     assert_eq!(stage.show(&id)["reason"], "discarded");
 }

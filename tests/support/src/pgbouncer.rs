@@ -29,6 +29,14 @@ impl TestPgBouncer {
         SHARED.get_or_init(|| Self::start("pool_mode = transaction\ndefault_pool_size = 2"))
     }
 
+    /// A pooler in transaction mode for hundreds of databases, so it soon closes idle connections.
+    pub fn for_many_databases() -> &'static TestPgBouncer {
+        static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
+        SHARED.get_or_init(|| {
+            Self::start("pool_mode = transaction\ndefault_pool_size = 2\nserver_idle_timeout = 2")
+        })
+    }
+
     /// The pooler in session mode, its default: each client keeps a server connection until it
     /// leaves.
     pub fn session_mode() -> &'static TestPgBouncer {

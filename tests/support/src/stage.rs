@@ -67,7 +67,7 @@ impl Stage {
     /// PostgreSQL, which the binary reaches through PgBouncer in transaction mode.
     pub fn pgbouncer() -> Stage {
         let mut stage = Stage::postgres();
-        stage.pooled_database = Some(TestPgBouncer::shared().url_of(&stage.database));
+        stage.pooled_database = Some(TestPgBouncer::for_many_databases().url_of(&stage.database));
         stage.configure("");
         stage
     }
@@ -98,6 +98,11 @@ impl Stage {
         stage
     }
 
+    /// The URL by which the binary reaches the database.
+    pub fn configured_database(&self) -> &str {
+        self.pooled_database.as_ref().unwrap_or(&self.database)
+    }
+
     /// Writes the configuration: short times, loopback allowed, and `more` at its end.
     pub fn configure(&self, more: &str) {
         let pooler = self.pooled_database.as_ref().map_or("", |_| "pooler = \"transaction\"\n");
@@ -106,7 +111,7 @@ impl Stage {
              [relay]\nconcurrency = \"auto\"\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
              [retry]\nmax_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n{more}\n",
-            self.pooled_database.as_ref().unwrap_or(&self.database),
+            self.configured_database(),
             self.plugins(),
         );
         std::fs::write(self.config(), text).expect("the configuration is written");

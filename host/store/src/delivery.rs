@@ -101,7 +101,7 @@ pub trait DeliveryStore: Send + Sync {
     /// Makes messages due again after their delay, without counting the attempt or resetting lease
     /// expiries. Returns the statuses in the order of `released`, which must not repeat a message
     /// and may only contain `Released`. In a topic that is limited by key, one that failed and has
-    /// a [`Wait`] frees its slot.
+    /// a `Wait` frees its slot.
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.

@@ -2,7 +2,7 @@
 //! code that isn't loaded, invalid manifests, and overrides that match no plugin.
 //!
 //! An *override* is a table `[plugin.NAME]` in outboxd.toml, which replaces values of that plugin's
-//! manifest. [`Secrets`] carries the overrides, along with the secrets from that file.
+//! manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;

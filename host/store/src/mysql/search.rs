@@ -2,7 +2,7 @@
 //! the order of their IDs. MySQL must be told which index to use, so this module chooses it.
 //!
 //! A search may also match a fan-out copy by the topic and key of its *event*, the message that it
-//! was copied from. [`RecipientSearch`] says which copies count.
+//! was copied from. `RecipientSearch` says which copies count.
 
 use outboxd_core::{State, TopicPattern};
 

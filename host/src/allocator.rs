@@ -14,10 +14,23 @@
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+#[cfg(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
+unsafe extern "C" {
+    #[link_name = "_rjem_mallctl"]
+    fn mallctl(
+        name: *const std::ffi::c_char,
+        old: *mut std::ffi::c_void,
+        old_size: *mut usize,
+        new: *const std::ffi::c_void,
+        new_size: usize,
+    ) -> std::ffi::c_int;
+}
+
 const SMALL_MACHINE_BYTES: u64 = 2 << 30;
 
 /// Fits the allocators to the machine's memory. Call this before any thread starts.
 pub fn configure() {
+    outboxd_base::allocator::set_purge(purge);
     if outboxd_base::platform::memory_bytes().is_some_and(|bytes| bytes < SMALL_MACHINE_BYTES) {
         return_free_pages_sooner();
         return_large_blocks();
@@ -28,18 +41,7 @@ pub fn configure() {
 fn return_free_pages_sooner() {
     #[cfg(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
     {
-        use std::ffi::{c_char, c_int, c_void};
         use std::ptr::null_mut;
-        unsafe extern "C" {
-            #[link_name = "_rjem_mallctl"]
-            fn mallctl(
-                name: *const c_char,
-                old: *mut c_void,
-                old_size: *mut usize,
-                new: *const c_void,
-                new_size: usize,
-            ) -> c_int;
-        }
         // The compiler's process has its own setting.
         if std::env::var_os("_RJEM_MALLOC_CONF").is_some() {
             return;
@@ -66,5 +68,23 @@ fn return_large_blocks() {
             safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
         }
         mallopt(M_MMAP_THRESHOLD, 256 << 10);
+    }
+}
+
+/// Returns all free pages to the system.
+fn purge() {
+    #[cfg(all(feature = "jemalloc", target_os = "linux", target_arch = "x86_64"))]
+    {
+        use std::ptr::{null, null_mut};
+        // SAFETY: this is jemalloc's signature, and the command has no value. 4096 is every arena.
+        unsafe { mallctl(c"arena.4096.purge".as_ptr(), null_mut(), null_mut(), null(), 0) };
+    }
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    {
+        // SAFETY: this is glibc's signature, and the function takes no pointer.
+        unsafe extern "C" {
+            safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+        }
+        malloc_trim(0);
     }
 }

@@ -5,29 +5,33 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use outboxd_core::machine::{
-    CallId, Decision, Ledger, MemoryBudget, Purpose, Request, Shortage, WaitCause,
+    CallId, Decision, EndCause, Ledger, MemoryBudget, PluginId, Purpose, Request, Shortage,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tracing::warn;
 
+use crate::problems::{Report, Reports};
 use crate::queue_time::QueueTime;
 
 /// A waiting call asks again at this interval, because memory also becomes free without a call
 /// ending.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
-/// While little memory is left, what no call uses is freed at this interval.
+/// While calls wait, what no call uses is freed at least at this interval.
 const FREE_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// A wait of this length is listed among the relay's problems.
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The memory for all calls of a process.
 pub struct SharedMemory {
     budget: MemoryBudget,
     /// Returns how many bytes are left.
     measure: Box<dyn Fn() -> Option<u64> + Send + Sync>,
-    /// Starts freeing idle instances and unused pages.
-    free_unused: Box<dyn Fn() + Send + Sync>,
+    /// Starts freeing idle instances and unused pages. The future only waits until that is done.
+    free_unused: Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>,
     state: Mutex<State>,
 }
 
@@ -43,15 +47,13 @@ struct State {
 /// Whose calls wait for each other, and share a part of the reserve: those of one plugin version.
 pub struct MemoryUser {
     plugin: Arc<str>,
-    /// Its name in the ledger, which no other user has.
-    key: Arc<str>,
+    id: PluginId,
 }
 
 impl MemoryUser {
     pub fn new(plugin: &str) -> MemoryUser {
         static COUNT: AtomicU64 = AtomicU64::new(0);
-        let key = COUNT.fetch_add(1, Relaxed).to_string().into();
-        MemoryUser { plugin: plugin.into(), key }
+        MemoryUser { plugin: plugin.into(), id: COUNT.fetch_add(1, Relaxed) }
     }
 }
 
@@ -77,13 +79,9 @@ pub struct OpenCall(CallMemory);
 /// The error that ends a call's wait for memory, and the call.
 #[derive(Clone, Copy, Debug)]
 pub enum OutOfMemory {
-    /// Waiting would not help. Both fields are bytes.
-    NoRoom {
-        needs: u64,
-        limit: u64,
-    },
-    /// Other calls need what it holds.
-    MadeRoom {
+    /// `limit` is the machine's, in bytes.
+    Ended {
+        cause: EndCause,
         limit: u64,
     },
     Unwanted,
@@ -93,14 +91,17 @@ impl SharedMemory {
     pub fn new(
         budget: MemoryBudget,
         measure: impl Fn() -> Option<u64> + Send + Sync + 'static,
-        free_unused: impl Fn() + Send + Sync + 'static,
+        free_unused: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Arc<SharedMemory> {
+        let mut ledger = Ledger::new(budget, now());
+        // No compiler runs yet, so this shows the most that a call can get.
+        ledger.set_left(measure(), now());
         Arc::new(SharedMemory {
             budget,
             measure: Box::new(measure),
             free_unused: Box::new(free_unused),
             state: Mutex::new(State {
-                ledger: Ledger::new(budget, now()),
+                ledger,
                 wakers: HashMap::new(),
                 freed_at: None,
                 warned_at: HashMap::new(),
@@ -113,13 +114,14 @@ impl SharedMemory {
     pub fn open(
         self: &Arc<Self>,
         user: &MemoryUser,
+        message_bytes: usize,
         upload_max: u64,
         queue_time: QueueTime,
         is_unwanted: impl Fn() -> bool + Send + Sync + 'static,
     ) -> OpenCall {
         OpenCall(CallMemory(Arc::new(Account {
             shared: self.clone(),
-            id: self.state.lock().ledger.open(&user.key, upload_max),
+            id: self.state.lock().ledger.open(user.id, message_bytes as u64, upload_max),
             plugin: user.plugin.clone(),
             queue_time,
             waited: Mutex::default(),
@@ -130,25 +132,32 @@ impl SharedMemory {
 
     /// See [`Ledger::room_for_claims`].
     pub fn room_for_claims(&self, user: &MemoryUser) -> Option<u64> {
-        let now = now();
-        self.measured_state(now).ledger.room_for_claims(&user.key, now)
+        self.measured_state(false, now()).ledger.room_for_claims(user.id)
     }
 
-    fn measured_state(&self, now: Instant) -> MutexGuard<'_, State> {
+    fn measured_state(&self, is_outdated: bool, now: Instant) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        if state.ledger.needs_measurement(now) {
+        if is_outdated || state.ledger.needs_measurement(now) {
             state.ledger.set_left((self.measure)(), now);
         }
         state
     }
+
+    fn describe_wait(&self, plugin: &str) -> String {
+        format!(
+            "calls of plugin {plugin} wait for memory, of which the relay has {} MiB; to run more at once, {}",
+            self.budget.limit >> 20,
+            Shortage::Memory.advice()
+        )
+    }
 }
 
 impl State {
-    /// Lets each plugin's oldest waiting call ask again. If it succeeds, it wakes the next.
+    /// Lets the calls that go next ask again. One that succeeds wakes those behind it.
     fn wake(&self) {
         if !self.wakers.is_empty() {
-            let waiting = self.ledger.first_waiting();
-            waiting.filter_map(|id| self.wakers.get(&id)).for_each(|waker| waker.notify_one());
+            let next = self.ledger.next_to_ask();
+            next.filter_map(|id| self.wakers.get(&id)).for_each(|waker| waker.notify_one());
         }
     }
 }
@@ -162,16 +171,34 @@ impl CallMemory {
         bytes: usize,
         has_effects: impl Fn() -> bool,
     ) -> Result<(), OutOfMemory> {
-        let Account { shared, queue_time, waited, error, is_unwanted, .. } = &*self.0;
+        let Account { shared, id, queue_time, waited, error, is_unwanted, .. } = &*self.0;
         let noted = |cause| *error.get_or_init(|| cause);
-        let mut _waiting = None;
+        let mut waiting = None;
+        let mut is_after_freeing = false;
         loop {
             let asked_at = now();
-            let request = Request { purpose, bytes: bytes as u64, has_effects: has_effects() };
-            let Some(waker) = self.ask(request, asked_at).map_err(noted)? else { return Ok(()) };
-            _waiting.get_or_insert_with(|| Waiting(shared, self.0.id));
-            let woken = tokio::time::timeout(ASK_INTERVAL, waker.notified());
-            queue_time.count_in_steps(woken).await.ok();
+            let bytes = bytes as u64;
+            let request = Request { purpose, bytes, has_effects: has_effects(), is_after_freeing };
+            let decision = shared
+                .measured_state(is_after_freeing, asked_at)
+                .ledger
+                .ask(*id, request, asked_at);
+            is_after_freeing = match decision {
+                Decision::Granted => return Ok(()),
+                Decision::End(cause) => {
+                    return Err(noted(OutOfMemory::Ended { cause, limit: shared.budget.limit }));
+                }
+                Decision::FreeUnused => true,
+                Decision::Wait => false,
+            };
+            let waiting = waiting.get_or_insert_with(|| Waiting::start(&self.0, asked_at));
+            if is_after_freeing {
+                queue_time.count_in_steps((shared.free_unused)()).await;
+            } else {
+                waiting.note(request, asked_at);
+                let woken = tokio::time::timeout(ASK_INTERVAL, waiting.waker.notified());
+                queue_time.count_in_steps(woken).await.ok();
+            }
             *waited.lock() += now() - asked_at;
             if is_unwanted() && !has_effects() {
                 return Err(noted(OutOfMemory::Unwanted));
@@ -193,45 +220,57 @@ impl CallMemory {
     pub fn error(&self) -> Option<OutOfMemory> {
         self.0.error.get().copied()
     }
+}
 
-    /// Returns `None` if the request is granted, and otherwise what wakes the call.
-    fn ask(&self, request: Request, now: Instant) -> Result<Option<Arc<Notify>>, OutOfMemory> {
-        let Account { shared, id, plugin, .. } = &*self.0;
-        let mut state = shared.measured_state(now);
-        let cause = match state.ledger.ask(*id, request, now) {
-            Decision::Granted => return Ok(None),
-            Decision::End { needs } => {
-                return Err(OutOfMemory::NoRoom { needs, limit: shared.budget.limit });
-            }
-            Decision::MakeRoom => return Err(OutOfMemory::MadeRoom { limit: shared.budget.limit }),
-            Decision::Wait(cause) => cause,
-        };
+/// A call's wait. It ends when this is dropped, whether the call got its memory or not.
+struct Waiting<'a> {
+    account: &'a Account,
+    since: Instant,
+    waker: Arc<Notify>,
+    problem: Option<Report>,
+}
+
+impl Waiting<'_> {
+    fn start(account: &Account, since: Instant) -> Waiting<'_> {
+        let mut state = account.shared.state.lock();
+        let waker = state.wakers.entry(account.id).or_default().clone();
+        // The relay's oldest call may have been waiting for this one to finish.
+        state.wake();
+        Waiting { account, since, waker, problem: None }
+    }
+
+    /// Does what is due while calls wait: freeing memory, logging, and listing a problem.
+    fn note(&mut self, request: Request, now: Instant) {
+        let Account { shared, id, plugin, .. } = self.account;
+        if now >= self.since + LONG_WAIT && self.problem.is_none() {
+            let problem = self.problem.insert(Reports::of_process().add("memory"));
+            problem.set(Some(shared.describe_wait(plugin)));
+        }
         let is_due = |last: Option<&Instant>, interval| last.is_none_or(|at| now >= *at + interval);
-        if cause == WaitCause::LittleLeft && is_due(state.freed_at.as_ref(), FREE_INTERVAL) {
+        let mut state = shared.state.lock();
+        // Only a request after freeing can make another call end.
+        if request.is_after_freeing {
             state.freed_at = Some(now);
-            (shared.free_unused)();
+            let others = state.ledger.next_to_ask().filter(|other| other != id);
+            others.filter_map(|id| state.wakers.get(&id)).for_each(|waker| waker.notify_one());
         }
         if is_due(state.warned_at.get(plugin), WARNING_INTERVAL) {
             state.warned_at.insert(plugin.clone(), now);
-            warn!(
-                %plugin,
-                "calls of plugin {plugin} wait for memory, of which the relay has {} MiB; to run more at once, {}",
-                shared.budget.limit >> 20,
-                Shortage::Memory.advice()
-            );
+            warn!(%plugin, "{}", shared.describe_wait(plugin));
         }
-        Ok(Some(state.wakers.entry(*id).or_default().clone()))
+        if is_due(state.freed_at.as_ref(), FREE_INTERVAL) {
+            state.freed_at = Some(now);
+            drop(state);
+            drop((shared.free_unused)());
+        }
     }
 }
 
-/// Ends a call's wait when it is dropped, whether the call got its memory or not.
-struct Waiting<'a>(&'a SharedMemory, CallId);
-
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.ledger.stop_waiting(self.1);
-        state.wakers.remove(&self.1);
+        let mut state = self.account.shared.state.lock();
+        state.ledger.stop_waiting(self.account.id);
+        state.wakers.remove(&self.account.id);
         state.wake();
     }
 }
@@ -251,24 +290,33 @@ impl Drop for OpenCall {
     }
 }
 
+impl OutOfMemory {
+    pub fn cause(self) -> Option<EndCause> {
+        match self {
+            OutOfMemory::Ended { cause, .. } => Some(cause),
+            OutOfMemory::Unwanted => None,
+        }
+    }
+}
+
 impl std::fmt::Display for OutOfMemory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            OutOfMemory::NoRoom { needs, limit } => write!(
-                f,
-                "the relay's limit of memory, {} MiB, leaves no room for a call that needs at least {} MiB; {}",
-                limit >> 20,
-                needs.div_ceil(1 << 20),
-                Shortage::Memory.advice()
-            ),
-            OutOfMemory::MadeRoom { limit } => write!(
-                f,
-                "the call made room for others within the relay's limit of memory, {} MiB; to run more at once, {}",
-                limit >> 20,
-                Shortage::Memory.advice()
-            ),
-            OutOfMemory::Unwanted => f.write_str(
+        let OutOfMemory::Ended { cause, limit } = self else {
+            return f.write_str(
                 "the relay stopped, or the plugin was replaced, while the call waited for memory",
+            );
+        };
+        let limit = limit >> 20;
+        let advice = Shortage::Memory.advice();
+        match cause {
+            EndCause::TooLarge { needs } | EndCause::NoRoom { needs } => write!(
+                f,
+                "the relay's limit of memory, {limit} MiB, leaves no room for a call that needs at least {} MiB; {advice}",
+                needs.div_ceil(1 << 20)
+            ),
+            EndCause::MadeRoom => write!(
+                f,
+                "the call made room for others within the relay's limit of memory, {limit} MiB; to run more at once, {advice}"
             ),
         }
     }
@@ -298,7 +346,10 @@ mod tests {
         SharedMemory::new(
             Budget::of(machine, Requested::default()).memory,
             move || Some(measured.load(Relaxed)),
-            move || left.store(480 << 20, Relaxed),
+            move || {
+                left.store(480 << 20, Relaxed);
+                async {}.boxed()
+            },
         )
     }
 
@@ -311,8 +362,8 @@ mod tests {
         let memory = memory(480 * MIB);
         let user = MemoryUser::new("a");
         let queue_time = QueueTime::default();
-        let first = memory.open(&user, 0, QueueTime::default(), || false);
-        let second = memory.open(&user, 0, queue_time.clone(), || false);
+        let first = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let second = memory.open(&user, 0, 0, queue_time.clone(), || false);
         assert!(take(&first, 200).await);
         let end_first = async {
             sleep(Duration::from_millis(60_050)).await;
@@ -330,8 +381,8 @@ mod tests {
     async fn an_unwanted_call_stops_waiting_unless_it_has_had_effects() {
         let memory = memory(480 * MIB);
         let user = MemoryUser::new("a");
-        let _oldest = memory.open(&user, 0, QueueTime::default(), || false);
-        let call = memory.open(&user, 0, QueueTime::default(), || true);
+        let _oldest = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let call = memory.open(&user, 0, 0, QueueTime::default(), || true);
         let wait = |has_effects| {
             let taken = call.memory().take(Purpose::Growth, 300 * MIB, move || has_effects);
             timeout(Duration::from_secs(60), taken)
@@ -345,10 +396,29 @@ mod tests {
     async fn unused_memory_is_freed_for_a_waiting_call() {
         let memory = memory(100 * MIB);
         let user = MemoryUser::new("a");
-        let _oldest = memory.open(&user, 0, QueueTime::default(), || false);
-        let call = memory.open(&user, 0, QueueTime::default(), || false);
+        let _oldest = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let call = memory.open(&user, 0, 0, QueueTime::default(), || false);
 
         assert_eq!(timeout(Duration::from_secs(1), take(&call, 50)).await, Ok(true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_of_a_minute_is_a_problem_until_it_ends() {
+        let memory = memory(480 * MIB);
+        let user = MemoryUser::new("starved");
+        let _oldest = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let call = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let is_listed = || {
+            let problems = Reports::of_process().current();
+            problems.iter().any(|(kind, text)| *kind == "memory" && text.contains("starved"))
+        };
+        let mut wait = Box::pin(take(&call, 300));
+
+        assert!(timeout(Duration::from_secs(59), &mut wait).await.is_err() && !is_listed());
+        assert!(timeout(Duration::from_secs(2), &mut wait).await.is_err() && is_listed());
+        drop(wait);
+
+        assert!(!is_listed());
     }
 
     #[tokio::test(start_paused = true)]
@@ -356,8 +426,8 @@ mod tests {
         let memory = memory(480 * MIB);
         let user = MemoryUser::new("a");
         let queue_time = QueueTime::default();
-        let _oldest = memory.open(&user, 0, QueueTime::default(), || false);
-        let call = memory.open(&user, 0, queue_time.clone(), || false);
+        let _oldest = memory.open(&user, 0, 0, QueueTime::default(), || false);
+        let call = memory.open(&user, 0, 0, queue_time.clone(), || false);
         let mut wait = Box::pin(take(&call, 300));
 
         assert!(poll!(&mut wait).is_pending());

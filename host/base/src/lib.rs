@@ -2,6 +2,7 @@
 //! redaction, the TOML reader, the differences between operating systems ([`platform`]), and small
 //! helpers for input, time and logging.
 
+pub mod allocator;
 pub mod call_memory;
 pub mod endpoints;
 pub mod escape;

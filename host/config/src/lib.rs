@@ -123,6 +123,8 @@ pub struct Config {
     pub relay: RelayOptions,
     /// The number of threads for plugins. `None` leaves it to the machine's limits.
     pub threads: Option<usize>,
+    /// A limit of memory that the system doesn't show. Bytes.
+    pub memory: Option<u64>,
     /// The limits that all relays share, by name.
     pub limits: BTreeMap<String, LimitConfig>,
     /// Whether a publish wakes this relay. Default: yes. Without it a message waits for the next

@@ -81,6 +81,9 @@ pub fn configuration(config: &Config) -> String {
         format!("poll_interval = {}", quoted_duration(relay.poll_interval)),
         format!("round_interval = {}", quoted_duration(relay.round_interval)),
         format!("threads = {}", number_or_auto(config.threads)),
+        config.memory.map_or("# memory: the machine's limit".into(), |bytes| {
+            format!("memory = \"{bytes}B\"")
+        }),
         format!("lease = {}", quoted_duration(relay.lease)),
         format!("grace = {}", quoted_duration(relay.grace)),
         format!("notify = {}", config.notify == Notify::Listen),

@@ -185,6 +185,7 @@ pub fn resolve(
         },
         relay: relay(&relay_section),
         threads: number_or_auto(&relay_section, "threads", 1..=1024),
+        memory: memory_limit(&relay_section),
         limits: Default::default(),
         topic_retention: Default::default(),
         notify: if relay_section.bool("notify").unwrap_or(true) {
@@ -317,6 +318,14 @@ fn retry(reader: &Reader) -> RetryPolicy {
 fn integer(reader: &Reader, key: &str, range: std::ops::RangeInclusive<usize>) -> Option<usize> {
     let number = reader.integer(key, *range.start() as u64..=*range.end() as u64)?;
     usize::try_from(number).ok()
+}
+
+fn memory_limit(relay: &Reader) -> Option<u64> {
+    let bytes = relay.size("memory")?;
+    if bytes < 32 << 20 {
+        relay.error("memory", "must be at least 32MiB");
+    }
+    Some(bytes)
 }
 
 #[cfg(test)]

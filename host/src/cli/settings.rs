@@ -25,6 +25,9 @@ pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T>
 /// and with `Purpose::Outbox` secrets may be unavailable.
 pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
     let (config, path) = read(global, overrides, purpose)?;
+    if let Some(bytes) = config.memory {
+        outboxd_base::platform::assume_memory_limit(bytes);
+    }
     if config.ignores_outboxes {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {

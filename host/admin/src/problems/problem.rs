@@ -78,6 +78,7 @@ fn next_step(kind: &str) -> &'static str {
         "in-doubt" => "See why with \"outboxd messages ls --in-doubt\".",
         "plugin" | "plugin-folder" => "See the details with \"outboxd plugin list\".",
         "snapshot" | "row-locks" => "End the transaction that was left open.",
+        "memory" => "Give the relay more memory, or find the plugin whose calls hang.",
         "configuration" => "Correct outboxd.toml, and reload or restart the relay.",
         "internal" => "Restart the relay, and report the error in its log.",
         _ => "Read the relay's log, and run \"outboxd doctor\".",

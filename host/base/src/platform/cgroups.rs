@@ -77,8 +77,12 @@ impl Limits {
     }
 }
 
+/// Beyond `memory.high`, the kernel kills nothing, but slows the group until it hardly runs.
 fn memory_limit(group: &Path) -> Option<u64> {
-    number(group, "memory.max")
+    let version_2 =
+        ["memory.max", "memory.high"].into_iter().filter_map(|file| number(group, file));
+    version_2
+        .min()
         .or_else(|| inherited_limit(group, "memory.limit_in_bytes", "hierarchical_memory_limit"))
 }
 
@@ -113,7 +117,7 @@ fn swap_left(group: &Path) -> Option<u64> {
     Some(limit.saturating_sub(field(&read(&group.join("memory.stat")), "total_swap")?))
 }
 
-fn read(file: &Path) -> String {
+pub(super) fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_default()
 }
 
@@ -130,8 +134,8 @@ fn field(text: &str, name: &str) -> Option<u64> {
     })
 }
 
-/// Returns a field of `/proc/meminfo` in bytes.
-fn kibibytes(meminfo: &str, name: &str) -> Option<u64> {
+/// Returns a field of `/proc/meminfo` or of a process's `status`, in bytes.
+pub(super) fn kibibytes(meminfo: &str, name: &str) -> Option<u64> {
     field(meminfo, name).map(|kibibytes| kibibytes << 10)
 }
 
@@ -187,6 +191,13 @@ mod tests {
     fn a_container_has_its_own_limits_and_its_caches_count_as_free() {
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_2]), [Some(5000), Some(4000), Some(100)]);
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_1]), [Some(4800), Some(3500), Some(100)]);
+    }
+
+    #[test]
+    fn a_limit_that_only_slows_the_group_applies_too() {
+        let throttled = [("memory.high", "3000\n")];
+
+        assert_eq!(limits(&[&[MEMINFO], CONTAINER_2, &throttled])[..2], [Some(3000), Some(2000)]);
     }
 
     #[test]

@@ -5,19 +5,25 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
 
 use outboxd_core::machine::Machine;
+use parking_lot::Mutex;
 use rustix::process::{
     Resource, Rlimit, Signal, getrlimit, nice, set_parent_process_death_signal, setrlimit,
 };
 use socket2::SockRef;
 
-use super::cgroups::Limits;
+use super::cgroups::{Limits, kibibytes, read};
 
 static LIMITS: LazyLock<Limits> = LazyLock::new(|| Limits::find(Path::new("/")));
+
+/// The value of `relay.memory`. Bytes.
+static CONFIGURED_MEMORY: OnceLock<u64> = OnceLock::new();
+/// The child processes whose memory counts toward it.
+static CHILDREN: Mutex<Vec<u32>> = Mutex::new(Vec::new());
 
 /// What to do if a folder cannot be watched.
 pub const WATCH_ADVICE: &str = "raise fs.inotify.max_user_instances and max_user_watches (sysctl)";
@@ -76,14 +82,46 @@ pub fn host_name() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().into())
 }
 
-/// The memory that this process may use: the machine's, or its container's if that is less. Bytes.
+/// Names a limit of memory that the system doesn't show. Only the first call counts.
+pub fn assume_memory_limit(bytes: u64) {
+    CONFIGURED_MEMORY.get_or_init(|| bytes);
+}
+
+/// Runs `watch`, while a child process's memory counts as this one's.
+pub fn with_child<T>(pid: u32, watch: impl FnOnce() -> T) -> T {
+    CHILDREN.lock().push(pid);
+    let result = watch();
+    CHILDREN.lock().retain(|child| *child != pid);
+    result
+}
+
+/// The memory that this process may use: the lowest limit that applies to it. Bytes.
 pub fn memory_bytes() -> Option<u64> {
-    LIMITS.memory()
+    lowest([LIMITS.memory(), CONFIGURED_MEMORY.get().copied(), getrlimit(Resource::Data).current])
 }
 
 /// Measures how many more bytes this process can use before the kernel kills something.
 pub fn memory_left() -> Option<u64> {
-    LIMITS.memory_left()
+    let status = |process: &str| read(&Path::new("/proc").join(process).join("status"));
+    let resident = |process: &str| {
+        let status = status(process);
+        let bytes = |name| kibibytes(&status, name).unwrap_or(0);
+        bytes("VmRSS:").saturating_sub(bytes("RssFile:"))
+    };
+
+    let of_setting = CONFIGURED_MEMORY.get().map(|limit| {
+        let children: u64 = CHILDREN.lock().iter().map(|pid| resident(&pid.to_string())).sum();
+        limit.saturating_sub(resident("self") + children)
+    });
+    // `ulimit -d` counts every private, writable mapping, whether it is used or not.
+    let of_mappings = getrlimit(Resource::Data)
+        .current
+        .and_then(|limit| Some(limit.saturating_sub(kibibytes(&status("self"), "VmData:")?)));
+    lowest([LIMITS.memory_left(), of_setting, of_mappings])
+}
+
+fn lowest<const N: usize>(limits: [Option<u64>; N]) -> Option<u64> {
+    limits.into_iter().flatten().min()
 }
 
 /// Reads the limits of this process.
@@ -92,10 +130,10 @@ pub fn machine() -> Machine {
     // of the kernel, which is only 512 GiB on some ARM boards.
     let on_stack = 0u8;
     let of_kernel = ((&raw const on_stack).addr() as u64).checked_next_power_of_two();
-    let lowest = |limits: [Option<u64>; 2]| limits.into_iter().flatten().min();
+
     Machine {
         cores: super::cores(),
-        memory: lowest([LIMITS.memory(), getrlimit(Resource::Data).current]),
+        memory: memory_bytes(),
         processes: lowest([LIMITS.processes(), getrlimit(Resource::Nproc).current]),
         open_files: getrlimit(Resource::Nofile).current,
         address_space: lowest([of_kernel, getrlimit(Resource::As).current]),

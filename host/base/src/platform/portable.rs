@@ -54,6 +54,12 @@ pub fn abstract_socket(_name: &str) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has abstract sockets"))
 }
 
+pub fn assume_memory_limit(_bytes: u64) {}
+
+pub fn with_child<T>(_pid: u32, watch: impl FnOnce() -> T) -> T {
+    watch()
+}
+
 pub fn memory_bytes() -> Option<u64> {
     None
 }

@@ -90,8 +90,7 @@ pub struct MemoryBudget {
     /// Calls also wait if they would leave less than this free. It is for the calls that must go
     /// first, and has room for one with the default limits unless the machine is very small.
     pub reserve: u64,
-    /// A plugin whose calls hold at most this much is not what fills the memory.
-    pub small_plugin: u64,
+
     /// What stays free for the relay's own work. The compiler is stopped if less is left.
     pub margin: u64,
 }
@@ -239,7 +238,7 @@ impl MemoryBudget {
             limit,
             calls: limit / 2,
             reserve: (limit / 4).clamp((96 * MIB).min(limit / 2), 512 * MIB),
-            small_plugin: limit / 16,
+
             margin: (limit / 16).min(64 * MIB),
         }
     }

@@ -4,53 +4,34 @@
 //! misses the relay's own memory, the compiler and unused pages. So it also knows how much memory
 //! is really *left*, which its caller measures.
 //!
-//! A call normally gets memory if all calls stay within their budget, and the reserve stays free.
-//! Calls grow step by step, so each could end up waiting for the others. To prevent that, and to
-//! keep one plugin from stalling the others, three kinds of call may use the reserve:
+//! 1. A call that needs more than the machine can give to one call fails.
+//! 2. At the budget, a call that needs more waits, and its plugin starts no other.
+//! 3. Calls grow step by step, so all could end up waiting for each other, or for calls that hang.
+//!    To prevent that, a reserve is kept for the calls that go first. See [`Rank`].
+//! 4. If such a call has to wait too, unused memory is freed. Then younger calls that wait are
+//!    ended for it, one at a time. See [`Ledger::remedy`].
 //!
-//! | Call | It must leave free |
-//! |---|---|
-//! | A plugin's oldest, or any call of a small plugin | Half of the reserve |
-//! | The relay's oldest | Twice the margin, or a quarter of it if nothing else can be freed |
-//! | A small plugin's oldest | The margin |
-//!
-//! Tiny calls may also use half of the reserve while the relay's oldest call doesn't need it, or a
-//! small container would run few webhooks at a time.
-//!
-//! Many calls that each hold a part of what they need would finish one at a time, and keep that
-//! memory from other plugins. So a large call without effects is ended soon instead of waiting,
-//! which costs no attempt and causes no duplicate. While a plugin's calls have to wait, only as
-//! many start as can grow to the size of its last calls.
-//!
-//! If even the relay's oldest call can't continue, smaller calls are ended too, and finally those
-//! with effects.
-//!
-//! Each version counts as a plugin of its own here, so that a fix doesn't wait behind the hung
-//! calls of the version that it replaces.
+//! No decision waits for a timer. A call that is running is never ended, because it could have an
+//! effect at any moment.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::MemoryBudget;
 
-/// Even on a busy machine, a guest writes to new memory within this time, and before it sends a
-/// request. Until then, a measurement may miss it.
+/// Even on a busy machine, a guest writes to new memory within this time, and before it asks for
+/// more. Until then, a measurement may miss it.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(1);
-/// A call of a built-in plugin with a small message holds less. Ending it would make no room.
+/// A built-in plugin's call with a small message holds less. Such calls may use half of the
+/// reserve, or a small container would run few webhooks at a time.
 const TINY_CALL_BYTES: u64 = 512 << 10;
-/// Most calls hold less, whatever their language.
-const LARGE_CALL_BYTES: u64 = 4 << 20;
-/// After a wait of this length, calls without effects make room. It is also how long freeing unused
-/// memory takes.
-const MAKE_ROOM_AFTER: Duration = Duration::from_secs(1);
-/// When it has waited this long and no other call can free anything, it is ended itself.
-const GIVE_UP_AFTER: Duration = Duration::from_secs(3);
-/// The same for a call with effects. By then, the allocator has returned all of its free pages.
-const GIVE_UP_WITH_EFFECTS_AFTER: Duration = Duration::from_secs(15);
 
 /// Identifies a call. Older calls have lower numbers.
 pub type CallId = u64;
+/// Identifies the calls that wait for each other. Each version of a plugin has its own, so that a
+/// fix doesn't wait behind the hung calls of the version that it replaces.
+pub type PluginId = u64;
 
 /// A call's request for more memory.
 #[derive(Clone, Copy, Debug)]
@@ -59,17 +40,17 @@ pub struct Request {
     pub bytes: u64,
     /// Whether the call may have changed something outside the relay.
     pub has_effects: bool,
+    /// Whether the caller has just followed [`Decision::FreeUnused`].
+    pub is_after_freeing: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The call's messages and its reused instance, which are in memory already. It doesn't start
-    /// while an older call of its plugin waits.
+    /// The call wants to start. The bytes are those by which its reused instance has grown.
     Start,
     /// A new instance's initial memory. Instances share most of it, and never write to that part.
     Instance,
-    /// More memory for the guest. It may pass that data to the host as a body, whose copy is made
-    /// before the host can ask for memory. So room for that copy is set aside now.
+    /// More memory for the guest.
     Growth,
     /// A part of a body that the host reads into memory.
     Body,
@@ -78,70 +59,84 @@ pub enum Purpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     Granted,
-    /// Ask again when another call has ended, or after a moment.
-    Wait(WaitCause),
-    /// The call must end, so that other calls can continue.
-    MakeRoom,
-    /// The call must end, because waiting would not help. It needs this many bytes in all.
-    End {
-        needs: u64,
-    },
+    /// Free what no call uses, measure, and ask again.
+    FreeUnused,
+    /// Ask again when [`Ledger::next_to_ask`] names the call, or after a moment.
+    Wait,
+    End(EndCause),
 }
 
+/// Why a call must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WaitCause {
-    /// Other calls hold the budget, or go first.
-    OtherCalls,
-    /// Too little memory is left, so it helps to free what no call uses.
-    LittleLeft,
+pub enum EndCause {
+    /// It needs these bytes, which is more than the machine can give to one call.
+    TooLarge { needs: u64 },
+    /// It needs only these bytes, but something other than calls has taken the memory.
+    NoRoom { needs: u64 },
+    /// A call that goes first needs what it holds.
+    MadeRoom,
+}
+
+/// How much of the reserve a call may use. The first rank goes first. A plugin is *small* if its
+/// calls hold no more than the margin, so it isn't what fills the memory.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The relay's oldest call, once nothing else could help it. It leaves a quarter of the margin.
+    LastResort,
+    /// A small plugin's oldest call, which leaves the margin.
+    OldestOfSmallPlugin,
+    /// A plugin's oldest call, or any call of a small plugin. It leaves half of the reserve.
+    Preferred,
+    /// It leaves the reserve, and stays within the budget.
+    Ordinary,
+}
+
+enum Remedy {
+    End(CallId),
+    LastResort,
+    GiveUp,
 }
 
 pub struct Ledger {
     budget: MemoryBudget,
     calls: BTreeMap<CallId, Call>,
-    plugins: HashMap<Arc<str>, Plugin>,
+    waiting: BTreeMap<CallId, Waiter>,
+    /// The call that has to make room. No other does until it has ended.
+    ending: Option<CallId>,
     next_id: CallId,
     /// What all calls hold. Bytes.
     held: u64,
     /// `None` if the memory can't be measured.
     measured_left: Option<u64>,
+    /// The highest measurement so far. No call can get more.
+    left_max: u64,
     measure_at: Instant,
     /// The bytes that were granted since the measurement.
     granted_since: u64,
 }
 
+#[derive(Default)]
 struct Call {
-    plugin: Arc<str>,
+    plugin: PluginId,
     /// Bytes, including `set_aside`.
     held: u64,
-    /// The room for copies of request bodies that has not been used yet. Bytes.
+    /// What its guest's memory has grown by. Bytes.
+    grown: u64,
+    /// A guest may pass its data to the host as a request body, whose copy is made before the host
+    /// can ask for memory. So room for that copy is set aside as the guest grows. Bytes.
     set_aside: u64,
     /// How much more its request bodies may need. Bytes.
     upload_left: u64,
-    /// The bytes and the time of its latest grant. It has probably written to the earlier ones.
-    recent: Option<(u64, Instant)>,
-    wait: Option<Wait>,
-    first_waited_at: Option<Instant>,
+    /// The bytes and the time of a grant that it may not have written to yet.
+    unwritten: Option<(u64, Instant)>,
+    is_last_resort: bool,
 }
 
 #[derive(Clone, Copy)]
-struct Wait {
-    since: Instant,
-    /// The calls with a lower ID were in flight when the wait began.
-    next_id: CallId,
-}
-
-#[derive(Default)]
-struct Plugin {
-    held: u64,
-    calls: BTreeSet<CallId>,
-    waiting: BTreeSet<CallId>,
-    /// The most that one of its last calls held, in bytes. It is 0 unless calls have to wait.
-    call_size: u64,
-    /// The largest request body that its calls have sent, unless that was tiny. Bytes.
-    body_size: u64,
-    /// The relay's oldest call when one of these calls last made room, and when that was.
-    made_room_for: Option<(CallId, Instant)>,
+struct Waiter {
+    plugin: PluginId,
+    rank: Rank,
+    has_effects: bool,
 }
 
 impl Ledger {
@@ -149,121 +144,114 @@ impl Ledger {
         Ledger {
             budget,
             calls: BTreeMap::new(),
-            plugins: HashMap::new(),
+            waiting: BTreeMap::new(),
+            ending: None,
             next_id: 0,
             held: 0,
             measured_left: None,
+            left_max: 0,
             measure_at: now,
             granted_since: 0,
         }
     }
 
-    /// Adds a call that holds nothing yet. `upload_max` is the limit of its request bodies.
-    pub fn open(&mut self, plugin: &Arc<str>, upload_max: u64) -> CallId {
+    /// Adds a call whose messages take `held` bytes. `upload_max` limits its request bodies.
+    pub fn open(&mut self, plugin: PluginId, held: u64, upload_max: u64) -> CallId {
         let id = self.next_id;
         self.next_id += 1;
-        self.plugins.entry(plugin.clone()).or_default().calls.insert(id);
-        let call = Call {
-            plugin: plugin.clone(),
-            held: 0,
-            set_aside: 0,
-            upload_left: upload_max,
-            recent: None,
-            wait: None,
-            first_waited_at: None,
-        };
-        self.calls.insert(id, call);
+        self.held += held;
+        self.calls.insert(id, Call { plugin, held, upload_left: upload_max, ..Call::default() });
         id
     }
 
     /// Removes a call, and frees what it holds.
     pub fn close(&mut self, id: CallId) {
-        let Some((call, plugin)) = self.call_mut(id) else { return };
-        let held = call.held;
-        plugin.held -= held;
-        plugin.calls.remove(&id);
-        plugin.waiting.remove(&id);
-        let is_short = call.first_waited_at.is_some() || !plugin.waiting.is_empty();
-        plugin.call_size = if is_short { held.max(plugin.call_size / 4 * 3) } else { 0 };
-        let has_history = is_short || plugin.made_room_for.is_some() || plugin.body_size > 0;
-        let is_forgettable = plugin.calls.is_empty() && !has_history;
-        self.held -= held;
-        if let Some(call) = self.calls.remove(&id)
-            && is_forgettable
-        {
-            self.plugins.remove(&call.plugin);
-        }
+        self.held -= self.calls.remove(&id).map_or(0, |call| call.held);
+        self.waiting.remove(&id);
+        self.ending.take_if(|ending| *ending == id);
     }
 
     /// Decides on a request. A call that is closed gets everything, and holds nothing.
     pub fn ask(&mut self, id: CallId, request: Request, now: Instant) -> Decision {
-        let Some(call) = self.calls.get(&id) else { return Decision::Granted };
-        let may_send = match request.purpose {
-            Purpose::Growth => request.bytes,
-            // A reused instance doesn't have to grow before it sends a large body.
-            Purpose::Start => request.bytes.saturating_sub(LARGE_CALL_BYTES),
-            Purpose::Instance | Purpose::Body => 0,
-        };
-        let for_copy = may_send.min(call.upload_left);
-        let needs = call.held + request.bytes;
-        let Some(cause) = self.obstacle(id, request, for_copy, now) else {
-            self.grant(id, request, for_copy, now);
-            return Decision::Granted;
-        };
-        let wait = Wait { since: now, next_id: self.next_id };
-        if let Some((call, plugin)) = self.call_mut(id) {
-            call.wait.get_or_insert(wait);
-            call.first_waited_at.get_or_insert(now);
-            plugin.waiting.insert(id);
+        let left_max = self.left_max.max(self.left());
+        let Some(call) = self.calls.get_mut(&id) else { return Decision::Granted };
+        call.unwritten = None;
+        let grown = call.grown + request.bytes;
+        if request.purpose == Purpose::Growth && grown > left_max.max(self.budget.calls) {
+            return Decision::End(EndCause::TooLarge { needs: grown });
         }
-        if !self.must_end(id, needs, request.has_effects, now) {
-            Decision::Wait(cause)
-        } else if self.is_oldest(id) {
-            Decision::End { needs }
-        } else {
-            let oldest = self.calls.keys().next().copied();
-            if let Some((_, plugin)) = self.call_mut(id) {
-                plugin.made_room_for = oldest.map(|oldest| (oldest, now));
+        if self.ending == Some(id) {
+            return Decision::End(EndCause::MadeRoom);
+        }
+        let plugin = call.plugin;
+        let needs = call.held + request.bytes;
+        // Most requests fit as they are, which saves looking at the other calls.
+        let fits_as_ordinary = self.missing(id, request, Rank::Ordinary) == 0;
+        let is_plain = fits_as_ordinary && self.waiting.is_empty();
+        let rank = if is_plain { Rank::Ordinary } else { self.rank(id, needs) };
+        let missing = if fits_as_ordinary { 0 } else { self.missing(id, request, rank) };
+        let is_behind = self.waiting.range(..id).any(|(_, older)| older.plugin == plugin);
+        let may_not_start = is_behind || self.oldest_waits_before(id);
+        if missing == 0 && !(request.purpose == Purpose::Start && may_not_start) {
+            self.grant(id, request, now);
+            return Decision::Granted;
+        }
+
+        let waiter = Waiter { plugin, rank, has_effects: request.has_effects };
+        let is_new_wait = self.waiting.insert(id, waiter).is_none();
+        if missing == 0 || is_behind || rank == Rank::Ordinary {
+            return Decision::Wait;
+        }
+        let remedy = self.remedy(id, rank, missing);
+        if !request.is_after_freeing && (is_new_wait || remedy.is_some()) {
+            return Decision::FreeUnused;
+        }
+        match remedy {
+            None => Decision::Wait,
+            Some(Remedy::End(victim)) => {
+                self.ending = Some(victim);
+                Decision::Wait
             }
-            Decision::MakeRoom
+            Some(Remedy::LastResort) => {
+                self.calls.entry(id).and_modify(|call| call.is_last_resort = true);
+                self.ask(id, request, now)
+            }
+            Some(Remedy::GiveUp) if needs > self.budget.calls => {
+                Decision::End(EndCause::TooLarge { needs })
+            }
+            Some(Remedy::GiveUp) => Decision::End(EndCause::NoRoom { needs }),
         }
     }
 
     /// Notes that a call no longer waits.
     pub fn stop_waiting(&mut self, id: CallId) {
-        if let Some((call, plugin)) = self.call_mut(id)
-            && call.wait.take().is_some()
-        {
-            plugin.waiting.remove(&id);
-        }
+        self.waiting.remove(&id);
     }
 
     /// Counts the host's copy of a request body, which already exists.
     pub fn add_request_body(&mut self, id: CallId, bytes: u64) {
-        let Some((call, plugin)) = self.call_mut(id) else { return };
-        if bytes > TINY_CALL_BYTES {
-            plugin.body_size = plugin.body_size.max(bytes);
-        }
+        let Some(call) = self.calls.get_mut(&id) else { return };
         let uncovered = bytes.saturating_sub(call.set_aside);
         call.set_aside = call.set_aside.saturating_sub(bytes);
         call.upload_left = call.upload_left.saturating_sub(uncovered);
-        call.recent = None;
-        self.hold(id, uncovered);
+        call.unwritten = None;
+        call.held += uncovered;
+        self.held += uncovered;
         self.granted_since += uncovered;
     }
 
-    /// Returns each plugin's oldest waiting call, which should ask again after a change.
-    pub fn first_waiting(&self) -> impl Iterator<Item = CallId> {
-        self.plugins.values().filter_map(|plugin| plugin.waiting.first().copied())
+    /// Returns the calls that should ask again after a change: each plugin's oldest waiting call,
+    /// and the one that has to end.
+    pub fn next_to_ask(&self) -> impl Iterator<Item = CallId> {
+        let mut plugins = HashSet::new();
+        let oldest = self.waiting.iter().filter(move |(_, waiter)| plugins.insert(waiter.plugin));
+        oldest.map(|(id, _)| *id).chain(self.ending)
     }
 
     /// Returns how many bytes of messages may be claimed now, or `None` if a call of this plugin
-    /// waits or has just made room. Then any new payload would take that room.
-    pub fn room_for_claims(&self, plugin: &str, now: Instant) -> Option<u64> {
-        let is_recent = |(id, at)| self.calls.contains_key(&id) && now < at + GIVE_UP_AFTER;
-        let is_waiting = self.plugins.get(plugin).is_some_and(|plugin| {
-            !plugin.waiting.is_empty() || plugin.made_room_for.is_some_and(is_recent)
-        });
+    /// waits. Then any new payload would take that room.
+    pub fn room_for_claims(&self, plugin: PluginId) -> Option<u64> {
+        let is_waiting = self.waiting.values().any(|waiter| waiter.plugin == plugin);
         (!is_waiting).then(|| self.left().saturating_sub(self.budget.reserve / 2))
     }
 
@@ -275,9 +263,13 @@ impl Ledger {
 
     /// Records how many bytes the system has left for this process, if that is known.
     pub fn set_left(&mut self, left: Option<u64>, now: Instant) {
-        let unwritten = |call: &Call| call.set_aside + call.recent_bytes(now);
+        let promised = |call: &Call| {
+            let unwritten = call.unwritten.filter(|(_, at)| now < *at + WRITTEN_WITHIN);
+            call.set_aside + unwritten.map_or(0, |(bytes, _)| bytes)
+        };
         self.measured_left =
-            left.map(|left| left.saturating_sub(self.calls.values().map(unwritten).sum()));
+            left.map(|left| left.saturating_sub(self.calls.values().map(promised).sum()));
+        self.left_max = self.left_max.max(left.unwrap_or(self.budget.limit));
         self.granted_since = 0;
         let spare = self.left().saturating_sub(self.budget.reserve);
         self.measure_at = now + MemoryBudget::measure_again_after(spare);
@@ -285,141 +277,113 @@ impl Ledger {
 
     /// Returns the bytes that are left. Without a measurement, it assumes that the relay itself
     /// takes a quarter of the limit.
-    pub fn left(&self) -> u64 {
+    fn left(&self) -> u64 {
         match self.measured_left {
             Some(left) => left.saturating_sub(self.granted_since),
             None => (self.budget.limit / 4 * 3).saturating_sub(self.held),
         }
     }
 
-    /// Returns why a request can't be granted now.
-    fn obstacle(
-        &self,
-        id: CallId,
-        request: Request,
-        for_copy: u64,
-        now: Instant,
-    ) -> Option<WaitCause> {
-        let MemoryBudget { calls: calls_max, reserve, small_plugin, margin, .. } = self.budget;
+    /// Returns the rank of a call that would hold `needs` bytes.
+    fn rank(&self, id: CallId, needs: u64) -> Rank {
         let call = &self.calls[&id];
-        let plugin = &self.plugins[&call.plugin];
-        let is_start = request.purpose == Purpose::Start;
-        if is_start && plugin.waiting.first().is_some_and(|first| *first < id) {
-            return Some(WaitCause::OtherCalls);
+        let others =
+            self.calls.iter().filter(|(other, it)| it.plugin == call.plugin && **other != id);
+        let is_oldest = others.clone().next().is_none_or(|(other, _)| id < *other);
+        let is_small = others.map(|(_, it)| it.held).sum::<u64>() + needs <= self.budget.margin;
+        match (is_oldest, is_small) {
+            _ if call.is_last_resort => Rank::LastResort,
+            (true, true) => Rank::OldestOfSmallPlugin,
+            (true, false) | (false, true) => Rank::Preferred,
+            (false, false) => Rank::Ordinary,
         }
-        let bytes = request.bytes + for_copy;
-        let new_bytes = if is_start { for_copy } else { bytes };
-        let running = plugin.calls.len() - plugin.waiting.len() + usize::from(call.wait.is_some());
-        let expected = match plugin.calls.first() {
-            Some(oldest) if is_start && plugin.call_size > 0 => {
-                running as u64 * plugin.call_size.max(self.calls[oldest].held)
-            }
-            _ => 0,
-        };
-        let plugin_bytes = expected.max(plugin.held + bytes);
-        let leaves = |free: u64| self.left() >= new_bytes + free;
-        let oldest_waits = || self.calls.values().next().is_some_and(|call| call.wait.is_some());
-        let is_tiny = call.held + bytes <= TINY_CALL_BYTES;
-        let has_room = leaves(reserve) || (is_tiny && leaves(reserve / 2) && !oldest_waits());
-        if self.held - plugin.held + plugin_bytes <= calls_max && has_room {
-            return None;
-        }
-
-        let is_small = plugin_bytes <= small_plugin;
-        let is_oldest_of_plugin = plugin.calls.first() == Some(&id);
-        let fits = if self.is_oldest(id) {
-            // Before this call is ended, only what it certainly needs counts. That includes a body
-            // like those of earlier calls, because its copy can't be refused.
-            let is_written = matches!(request.purpose, Purpose::Growth | Purpose::Body);
-            let body = plugin.body_size.min(call.set_aside + call.upload_left);
-            let certain_bytes = if is_written { request.bytes + body } else { 0 };
-            let is_freed = call.first_waited_at.is_some_and(|at| now >= at + MAKE_ROOM_AFTER);
-            let is_last_chance =
-                (self.calls.len() == 1 && is_freed) || self.is_stuck_for(GIVE_UP_AFTER, now);
-            let may_fit = self.left() + call.set_aside >= certain_bytes + margin / 4;
-            is_small || leaves(2 * margin) || (may_fit && is_last_chance)
-        } else if is_small && is_oldest_of_plugin {
-            leaves(margin)
-        } else if is_small || is_oldest_of_plugin {
-            leaves(reserve / 2)
-        } else if leaves(reserve) {
-            return Some(WaitCause::OtherCalls);
-        } else {
-            false
-        };
-        (!fits).then_some(WaitCause::LittleLeft)
     }
 
-    fn grant(&mut self, id: CallId, request: Request, for_copy: u64, now: Instant) {
-        self.stop_waiting(id);
-        self.hold(id, request.bytes + for_copy);
+    /// Returns how many more bytes would have to be free for a request.
+    fn missing(&self, id: CallId, request: Request, rank: Rank) -> u64 {
+        let MemoryBudget { calls, reserve, margin, .. } = self.budget;
+        let call = &self.calls[&id];
+        let bytes = request.bytes + call.room_for_copy(request);
+        let floor = match rank {
+            Rank::LastResort => margin / 4,
+            Rank::OldestOfSmallPlugin => margin,
+            Rank::Preferred => reserve / 2,
+            Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => reserve / 2,
+            Rank::Ordinary => reserve,
+        };
+        let new_bytes = match (request.purpose, rank) {
+            // A call is not refused for memory that it may never use.
+            (Purpose::Start, _) | (Purpose::Instance, Rank::LastResort) => bytes - request.bytes,
+            _ => bytes,
+        };
+        let beyond_budget = (self.held + bytes).saturating_sub(calls);
+        let beyond_left = (new_bytes + floor).saturating_sub(self.left());
+        if rank == Rank::Ordinary { beyond_left.max(beyond_budget) } else { beyond_left }
+    }
+
+    /// Returns whether the relay's oldest call waits, and this call's plugin has an older one in
+    /// flight. If such calls started, a steady stream would take whatever becomes free.
+    fn oldest_waits_before(&self, id: CallId) -> bool {
+        let plugin = self.calls[&id].plugin;
+        self.calls.keys().next().is_some_and(|oldest| self.waiting.contains_key(oldest))
+            && self.calls.range(..id).any(|(_, older)| older.plugin == plugin)
+    }
+
+    /// Chooses how a call that goes first gets its `missing` bytes. `None` means that it waits for
+    /// running calls to end.
+    fn remedy(&self, id: CallId, rank: Rank, missing: u64) -> Option<Remedy> {
+        if self.ending.is_some() {
+            return None;
+        }
+        let oldest = self.calls.keys().next().copied();
+        // The relay's oldest call outranks all others, or it might never finish.
+        let goes_later = |(other, waiter): &(&CallId, &Waiter)| {
+            Some(**other) != oldest && (oldest == Some(id) || (waiter.rank, **other) > (rank, id))
+        };
+        let mut later = Vec::from_iter(self.waiting.iter().filter(goes_later));
+        later.sort_by_key(|(other, waiter)| (waiter.has_effects, Reverse((waiter.rank, **other))));
+        // Of the youngest calls that hold enough together, the last one is certainly needed.
+        let mut freed = 0;
+        let victim = later.into_iter().find(|(other, _)| {
+            freed += self.calls[other].held;
+            freed >= missing
+        });
+        // A slow webhook holds too little to be worth waiting for.
+        let running = self.calls.iter().filter(|(other, _)| !self.waiting.contains_key(other));
+        let all_wait = running.map(|(_, call)| call.held).sum::<u64>() <= self.budget.margin;
+        match victim {
+            Some((victim, waiter)) if !waiter.has_effects => Some(Remedy::End(*victim)),
+            _ if oldest != Some(id) || !all_wait => None,
+            _ if rank != Rank::LastResort => Some(Remedy::LastResort),
+            Some((victim, _)) => Some(Remedy::End(*victim)),
+            None => Some(Remedy::GiveUp),
+        }
+    }
+
+    fn grant(&mut self, id: CallId, request: Request, now: Instant) {
+        self.waiting.remove(&id);
+        let Some(call) = self.calls.get_mut(&id) else { return };
+        let for_copy = call.room_for_copy(request);
+        call.set_aside += for_copy;
+        call.upload_left -= for_copy;
+        call.held += request.bytes + for_copy;
+        self.held += request.bytes + for_copy;
         self.granted_since += for_copy;
         if request.purpose != Purpose::Start {
             self.granted_since += request.bytes;
         }
-        let Some(call) = self.calls.get_mut(&id) else { return };
-        call.set_aside += for_copy;
-        call.upload_left -= for_copy;
         if matches!(request.purpose, Purpose::Growth | Purpose::Body) {
-            call.recent = Some((request.bytes, now));
+            call.unwritten = Some((request.bytes, now));
         }
-    }
-
-    fn is_oldest(&self, id: CallId) -> bool {
-        self.calls.first_key_value().is_some_and(|(oldest, _)| *oldest == id)
-    }
-
-    /// Returns whether a waiting call has to end.
-    fn must_end(&self, id: CallId, needs: u64, has_effects: bool, now: Instant) -> bool {
-        let call = &self.calls[&id];
-        if !has_effects
-            && call.held > LARGE_CALL_BYTES
-            && call.wait.is_some_and(|wait| now >= wait.since + MAKE_ROOM_AFTER)
-            && self.plugins[&call.plugin].calls.first() != Some(&id)
-        {
-            return true;
+        if request.purpose == Purpose::Growth {
+            call.grown += request.bytes;
         }
-        let Some((&oldest, Call { wait: Some(wait), .. })) = self.calls.first_key_value() else {
-            return false;
-        };
-        if has_effects {
-            // These are ended one at a time, starting with the youngest.
-            let makes_room = |call: &Call| call.wait.is_some() && call.held > TINY_CALL_BYTES;
-            self.is_stuck_for(GIVE_UP_WITH_EFFECTS_AFTER, now)
-                && (id == oldest || makes_room(call))
-                && !self.calls.range(id + 1..).any(|(_, call)| makes_room(call))
-        } else if id == oldest {
-            self.is_stuck_for(GIVE_UP_AFTER, now)
-        } else {
-            now >= wait.since + MAKE_ROOM_AFTER && needs > TINY_CALL_BYTES
-        }
-    }
-
-    /// Returns whether the relay's oldest call has waited this long, and all other calls wait too.
-    /// Later ones are left out, or a steady stream of small calls would make it wait forever.
-    fn is_stuck_for(&self, time: Duration, now: Instant) -> bool {
-        self.calls.values().next().and_then(|oldest| oldest.wait).is_some_and(|wait| {
-            now >= wait.since + time
-                && self.calls.range(..wait.next_id).all(|(_, call)| call.wait.is_some())
-        })
-    }
-
-    fn hold(&mut self, id: CallId, bytes: u64) {
-        let Some((call, plugin)) = self.call_mut(id) else { return };
-        call.held += bytes;
-        plugin.held += bytes;
-        self.held += bytes;
-    }
-
-    fn call_mut(&mut self, id: CallId) -> Option<(&mut Call, &mut Plugin)> {
-        let call = self.calls.get_mut(&id)?;
-        let plugin = self.plugins.get_mut(&call.plugin)?;
-        Some((call, plugin))
     }
 }
 
 impl Call {
-    fn recent_bytes(&self, now: Instant) -> u64 {
-        self.recent.filter(|(_, at)| now < *at + WRITTEN_WITHIN).map_or(0, |(bytes, _)| bytes)
+    fn room_for_copy(&self, request: Request) -> u64 {
+        let is_guests = matches!(request.purpose, Purpose::Start | Purpose::Growth);
+        if is_guests { request.bytes.min(self.upload_left) } else { 0 }
     }
 }

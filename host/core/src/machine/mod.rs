@@ -13,5 +13,5 @@ mod shortage;
 pub use budget::{
     AUTOMATIC_CALLS_MAX, Allowance, Budget, Constraint, Machine, MemoryBudget, Requested,
 };
-pub use ledger::{CallId, Decision, Ledger, Purpose, Request, WaitCause};
+pub use ledger::{CallId, Decision, EndCause, Ledger, PluginId, Purpose, Request};
 pub use shortage::Shortage;

@@ -150,7 +150,9 @@ impl ChildCompiler {
                 .spawn_scoped(scope, move || read_up_to(stdout, ARTEFACT_BYTES_MAX))?;
             let diagnostics = thread::Builder::new()
                 .spawn_scoped(scope, move || read_up_to(stderr, STDERR_BYTES_MAX))?;
-            let status = match watch(&mut child.0, self.wall, margin)? {
+            let watched =
+                platform::with_child(child.0.id(), || watch(&mut child.0, self.wall, margin));
+            let status = match watched? {
                 Ok(status) => status,
                 Err(stopped) => return Ok(Ended::Stopped(stopped)),
             };

@@ -153,7 +153,7 @@ async fn run_batch_handler(
     let setup = &code.setup;
     let time_limit = code.setup.limits.deadline;
     let kind = CallKind::of(gateway.as_ref());
-    let (bounds, _open) = CallBounds::start(&sandbox.memory, setup, kind, cpu, &control);
+    let (bounds, _open) = CallBounds::start(&sandbox.memory, setup, kind, &claims, cpu, &control);
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
     let ids_and_headers: Vec<_> = claims
         .iter()

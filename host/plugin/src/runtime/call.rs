@@ -17,6 +17,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::CallResult;
 use outboxd_base::plugins::Evidence;
 use outboxd_core::header_keys::HeaderKeys;
+use outboxd_core::machine::EndCause;
 use outboxd_core::{Claim, Draft, Outcome};
 use outboxd_egress::{Gateway, SentKeys, Transcripts};
 use wasmtime::Store;
@@ -152,7 +153,8 @@ async fn run_handler(
 ) -> Report {
     let setup = &code.setup;
     let kind = CallKind::of(gateway.as_ref());
-    let (bounds, _open) = CallBounds::start(&sandbox.memory, setup, kind, cpu, &control);
+    let (bounds, _open) =
+        CallBounds::start(&sandbox.memory, setup, kind, std::slice::from_ref(claim), cpu, &control);
     let input = CallInput {
         claim: Some(claim.clone()),
         batch: None,
@@ -231,7 +233,8 @@ async fn run_without_message<T>(
 ) -> Result<T, String> {
     let setup = &code.setup;
     let control = CallControl::default();
-    let (bounds, _open) = CallBounds::start(&sandbox.memory, setup, CallKind::Check, cpu, &control);
+    let (bounds, _open) =
+        CallBounds::start(&sandbox.memory, setup, CallKind::Check, &[], cpu, &control);
     let input = CallInput {
         claim: None,
         batch: None,
@@ -368,7 +371,7 @@ pub(super) fn build_report(
         doubt: call.egress.close_writes(),
         retry_after: call.egress.retry_after(),
         memory_wait: bounds.memory.waited(),
-        made_room: matches!(bounds.memory.error(), Some(OutOfMemory::MadeRoom { .. })),
+        made_room: bounds.memory.error().and_then(OutOfMemory::cause) == Some(EndCause::MadeRoom),
         ..CallResult::new(verdict.outcome)
     };
     Report {
@@ -407,6 +410,10 @@ pub(super) fn observe(
         unavailable: call.egress.unavailable(),
         memory_shortage: (call.bounds.memory.error().map(|error| error.to_string()))
             .or_else(|| failure_after_wait(call)),
+        is_too_large: matches!(
+            call.bounds.memory.error().and_then(OutOfMemory::cause),
+            Some(EndCause::TooLarge { .. })
+        ),
         had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
         // `has_asked` means that the guest has contacted a target.
@@ -472,12 +479,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_call_may_be_dropped_at_every_await_and_leaves_nothing_behind() {
-        let options = SandboxOptions {
-            slots: 4,
-            pooling: Pooling::On,
-            memory_total_max: Some(1 << 40),
-            ..SandboxOptions::default()
-        };
+        let options =
+            SandboxOptions { slots: 4, pooling: Pooling::On, ..SandboxOptions::default() };
         let sandbox = Sandbox::new(options).unwrap();
         let manifest = "[limits]\ncpu = \"25ms\"\ndeadline = \"100ms\"\n[grants]\nhosts = [\"https://example.com\"]";
         let manifest = Manifest::parse(
@@ -512,7 +515,7 @@ mod tests {
         }
 
         assert!(guests >= 60 && drops >= guests, "{guests} guests, {drops} drops");
-        assert_eq!(sandbox.total_limit.left(), 1 << 40);
+        assert_eq!(Arc::strong_count(&sandbox.instances), 1);
         let pool = sandbox.engine.pooling_allocator_metrics().unwrap();
         assert_eq!((pool.component_instances(), pool.memories(), pool.stacks()), (0, 0, 0));
     }

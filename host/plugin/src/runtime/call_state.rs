@@ -32,7 +32,7 @@ use super::bindings::outboxd::plugin::http::Response;
 use super::buffers::{BUFFERED_BYTES_MAX, buffered_bytes};
 use super::cpu::CpuMeter;
 use super::host_call::HostCall;
-use super::limiter::{StoreLimiter, TotalLimit};
+use super::limiter::StoreLimiter;
 use super::output::{GuestOutput, LogFields};
 use super::reuse::Reuse;
 use crate::imports::checkpoint::CallCheckpoint;
@@ -263,6 +263,7 @@ impl CallBounds {
         memory: &Arc<SharedMemory>,
         setup: &CallSetup,
         kind: CallKind,
+        claims: &[Arc<Claim>],
         cpu: Arc<CpuMeter>,
         control: &CallControl,
     ) -> (CallBounds, OpenCall) {
@@ -277,7 +278,8 @@ impl CallBounds {
             is_replaced.load(Relaxed) || stopping.as_ref().is_some_and(|token| token.is_cancelled())
         };
         let queue_time = deadline.queue_time().clone();
-        let open = memory.open(user, setup.limits.upload, queue_time, is_unwanted);
+        let message_bytes = claims.iter().map(|claim| claim.message.bytes()).sum();
+        let open = memory.open(user, message_bytes, setup.limits.upload, queue_time, is_unwanted);
         let memory = open.memory().clone();
         let CallControl { stop, pacing, .. } = control;
         (CallBounds { cpu, deadline, memory, stop: stop.clone(), pacing: pacing.clone() }, open)
@@ -312,12 +314,7 @@ pub(crate) enum Interrupt {
 
 impl CallState {
     /// `gateway` is the one in `setup`, except in a test case or a dry run.
-    pub(crate) fn new(
-        setup: &CallSetup,
-        gateway: Arc<Gateway>,
-        total_limit: Arc<TotalLimit>,
-        input: CallInput,
-    ) -> Self {
+    pub(crate) fn new(setup: &CallSetup, gateway: Arc<Gateway>, input: CallInput) -> Self {
         let redactor = Redactor::default();
         let log_fields = input.log_fields(setup);
         let output = GuestOutput::new(log_fields, &setup.limits, redactor.clone());
@@ -340,7 +337,6 @@ impl CallState {
             table,
             limiter: StoreLimiter::new(
                 setup.limits.memory,
-                total_limit,
                 call.bounds.memory.clone(),
                 call.egress.clone(),
             ),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
@@ -23,6 +23,27 @@ const BUILT_IN_BYTES_MAX: usize = 2 << 20;
 /// The idle instances of one version.
 #[derive(Default)]
 pub(crate) struct IdleInstances(Arc<Mutex<State>>);
+
+/// The versions that have idle instances.
+#[derive(Default)]
+pub(crate) struct AllIdleInstances(Mutex<Vec<Weak<Mutex<State>>>>);
+
+impl AllIdleInstances {
+    /// Drops them, because other instances need the room or the memory.
+    pub(crate) fn drop_all(&self) {
+        let versions = Vec::from_iter(self.0.lock().iter().filter_map(Weak::upgrade));
+        for version in versions {
+            let instances = std::mem::take(&mut version.lock().instances);
+            instances.into_iter().for_each(|idle| idle.instance.dispose());
+        }
+    }
+
+    fn add(&self, version: &Weak<Mutex<State>>) {
+        let mut versions = self.0.lock();
+        versions.retain(|other| other.strong_count() > 0 && !other.ptr_eq(version));
+        versions.push(version.clone());
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -73,23 +94,21 @@ impl IdleInstances {
         state.instances.push(IdleInstance { instance, since: Instant::now(), _permit: permit });
         if !state.has_expiry_task {
             state.has_expiry_task = true;
-            sandbox.threads().spawn(expire(Arc::downgrade(&self.0), sandbox.pool_pressure.clone()));
+            let version = Arc::downgrade(&self.0);
+            sandbox.all_idle.add(&version);
+            sandbox.threads().spawn(expire(version));
         }
     }
 }
 
-/// Drops the instances that have been idle for too long, or all of them when `pool_pressure`
-/// signals that other instances need the room. The task ends when no idle instance is left.
-async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
+/// Drops the instances that have been idle for too long. The task ends when none is left.
+async fn expire(state: Weak<Mutex<State>>) {
     loop {
-        let needs_room =
-            tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
         let Some(state) = state.upgrade() else { return };
         let (expired, is_empty) = {
             let mut state = state.lock();
-            let count = state
-                .instances
-                .partition_point(|idle| needs_room || idle.since.elapsed() >= IDLE_MAX);
+            let count = state.instances.partition_point(|idle| idle.since.elapsed() >= IDLE_MAX);
             let expired: Vec<IdleInstance> = state.instances.drain(..count).collect();
             let is_empty = state.instances.is_empty();
             state.has_expiry_task = !is_empty;

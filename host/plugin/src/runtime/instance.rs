@@ -40,11 +40,10 @@ impl Instance {
         gateway: Arc<Gateway>,
         input: CallInput,
     ) -> Self {
-        // Make room in the pool of instances, by telling all plugins to drop their idle ones.
         if sandbox.is_nearly_full() {
-            sandbox.pool_pressure.notify_waiters();
+            sandbox.all_idle.drop_all();
         }
-        let state = CallState::new(setup, gateway, sandbox.total_limit.clone(), input);
+        let state = CallState::new(setup, gateway, input);
         let mut store = Store::new(&sandbox.engine, state);
         store.limiter_async(|state| &mut state.limiter);
         // Set this before instantiation, because start functions and `cabi_realloc` are guest code.
@@ -71,10 +70,7 @@ impl Instance {
 
     /// Waits until the relay has memory for the call to start.
     async fn wait_for_memory(&mut self) -> wasmtime::Result<()> {
-        let CallState { call, limiter, .. } = self.store.data();
-        let claims = call.batch.as_deref().unwrap_or(call.claim.as_slice());
-        let messages: usize = claims.iter().map(|claim| claim.message.bytes()).sum();
-        let bytes = messages + limiter.memory_high_water();
+        let bytes = self.store.data().limiter.memory_grown();
         let memory = &self.store.data_mut().call.bounds.memory;
         Ok(memory.take(Purpose::Start, bytes, || false).await?)
     }

@@ -1,9 +1,6 @@
 //! Limits the memory and tables of each instance, and makes it wait while the relay has no memory
 //! for it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use async_trait::async_trait;
 use outboxd_base::call_memory::{CallMemory, OutOfMemory};
 use outboxd_core::machine::{Purpose, Shortage};
@@ -22,16 +19,15 @@ const TABLE_ELEMENTS_SUM_MAX: usize = 4 * TABLE_ELEMENTS_MAX;
 pub(crate) enum ExceededLimit {
     Memory,
     Table,
-    /// The [`TotalLimit`] is reached, which is not this guest's fault.
-    HostMemory,
 }
 
 /// Limits the memories and tables of one wasmtime `Store`, which holds the instance of one call.
 pub(crate) struct StoreLimiter {
     memory_max: usize,
     memory_used: usize,
+    /// The part of it that was added after its instance started.
+    memory_grown: usize,
     table_elements_used: usize,
-    total: Arc<TotalLimit>,
     /// The current call's part of the relay's memory.
     call: CallMemory,
     /// Knows whether that call has had effects.
@@ -40,18 +36,13 @@ pub(crate) struct StoreLimiter {
 }
 
 impl StoreLimiter {
-    pub(crate) fn new(
-        memory_max: u64,
-        total: Arc<TotalLimit>,
-        call: CallMemory,
-        egress: CallEgress,
-    ) -> Self {
+    pub(crate) fn new(memory_max: u64, call: CallMemory, egress: CallEgress) -> Self {
         let memory_max = usize::try_from(memory_max).unwrap_or(usize::MAX);
         StoreLimiter {
             memory_max,
             memory_used: 0,
+            memory_grown: 0,
             table_elements_used: 0,
-            total,
             call,
             egress,
             exceeded_limit: None,
@@ -65,15 +56,13 @@ impl StoreLimiter {
         self.exceeded_limit = None;
     }
 
+    pub(crate) fn memory_grown(&self) -> usize {
+        self.memory_grown
+    }
+
     /// Returns the peak memory, which equals the current size because memories never shrink. Bytes.
     pub(crate) fn memory_high_water(&self) -> usize {
         self.memory_used
-    }
-}
-
-impl Drop for StoreLimiter {
-    fn drop(&mut self) {
-        self.total.release(self.memory_used);
     }
 }
 
@@ -93,9 +82,8 @@ impl ResourceLimiterAsync for StoreLimiter {
         let purpose = if current == 0 { Purpose::Instance } else { Purpose::Growth };
         // The error ends the call. If the guest only got no memory, it might cancel its message.
         self.call.take(purpose, grown, || self.egress.had_effects()).await?;
-        if !self.total.take(grown) {
-            self.exceeded_limit = Some(ExceededLimit::HostMemory);
-            return Ok(false);
+        if purpose == Purpose::Growth {
+            self.memory_grown += grown;
         }
         self.memory_used += grown;
         Ok(true)
@@ -153,84 +141,28 @@ fn shortage_of(error: &wasmtime::Error) -> Option<Shortage> {
     )?)
 }
 
-/// The released option `memory_total_max`, beyond which a guest gets no more memory. The binary
-/// doesn't set it.
-#[derive(Debug)]
-pub(crate) struct TotalLimit {
-    left: AtomicUsize,
-}
-
-impl TotalLimit {
-    pub(crate) fn new(bytes: u64) -> Arc<Self> {
-        Arc::new(TotalLimit {
-            left: AtomicUsize::new(usize::try_from(bytes).unwrap_or(usize::MAX)),
-        })
-    }
-
-    /// Returns the unused part. Bytes.
-    #[cfg(test)]
-    pub(crate) fn left(&self) -> usize {
-        self.left.load(Ordering::Acquire)
-    }
-
-    fn take(&self, bytes: usize) -> bool {
-        self.left
-            .try_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes))
-            .is_ok()
-    }
-
-    fn release(&self, bytes: usize) {
-        self.left.fetch_add(bytes, Ordering::AcqRel);
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use outboxd_base::call_memory::MemoryUser;
+
     use super::*;
     use crate::limits::Limits;
     use crate::manifest::{Ceiling, Manifest};
     use crate::runtime::{Pooling, Sandbox, SandboxOptions};
 
-    /// Returns limiters that allow 100 bytes each, and `total` together.
-    fn limiters(total: u64) -> [StoreLimiter; 2] {
-        let options = SandboxOptions {
-            pooling: Pooling::Off,
-            memory_total_max: Some(total),
-            ..SandboxOptions::default()
-        };
+    #[tokio::test]
+    async fn the_limit_applies_to_the_sum_of_all_memories() {
+        let options = SandboxOptions { pooling: Pooling::Off, ..SandboxOptions::default() };
         let sandbox = Sandbox::new(options).unwrap();
         let manifest = Manifest::parse("a.toml", "", "a", &Ceiling::default(), &Default::default());
         let gateway = sandbox.gateway(&manifest.unwrap(), Default::default());
         let egress = CallEgress::new(gateway, &Limits::default(), Default::default(), None, None);
-        let call = sandbox
-            .memory
-            .open(&outboxd_base::call_memory::MemoryUser::new("a"), 0, Default::default(), || false)
-            .memory()
-            .clone();
-        [(); 2].map(|()| {
-            StoreLimiter::new(100, sandbox.total_limit.clone(), call.clone(), egress.clone())
-        })
-    }
-
-    #[tokio::test]
-    async fn the_limit_applies_to_the_sum_of_all_memories() {
-        let [mut limiter, _] = limiters(1000);
+        let call = sandbox.memory.open(&MemoryUser::new("a"), 0, 0, Default::default(), || false);
+        let mut limiter = StoreLimiter::new(100, call.memory().clone(), egress);
 
         assert!(limiter.memory_growing(0, 60, None).await.unwrap());
         assert!(limiter.memory_growing(0, 40, None).await.unwrap());
         assert!(!limiter.memory_growing(40, 41, None).await.unwrap());
         assert_eq!(limiter.exceeded_limit, Some(ExceededLimit::Memory));
-    }
-
-    #[tokio::test]
-    async fn a_call_releases_its_memory_when_it_ends() {
-        let [mut first, mut second] = limiters(100);
-        assert!(first.memory_growing(0, 80, None).await.unwrap());
-        assert!(!second.memory_growing(0, 80, None).await.unwrap());
-        assert_eq!(second.exceeded_limit, Some(ExceededLimit::HostMemory));
-
-        drop(first);
-
-        assert!(second.memory_growing(0, 80, None).await.unwrap());
     }
 }

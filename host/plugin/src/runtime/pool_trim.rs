@@ -6,10 +6,11 @@
 //! moves its slot to the end of that list, so steady traffic keeps its pages. If calls wait for
 //! memory, all unused slots are reset at once.
 
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use std::{io, thread};
 
+use tokio::sync::oneshot;
 use tracing::debug;
 use wasmtime::{Engine, Instance, Module, Store, StoreLimitsBuilder};
 
@@ -23,13 +24,14 @@ const STEPS: u32 = 6;
 const ONE_PAGE: &[u8] = b"\0asm\x01\0\0\0\x05\x03\x01\0\x01";
 
 /// The thread that trims the pool.
-pub(super) struct TrimThread(SyncSender<()>);
+pub(super) struct TrimThread(Sender<oneshot::Sender<()>>);
 
 impl TrimThread {
-    /// Frees all unused slots soon.
-    pub(super) fn free_all(&self) {
-        // If this fails, an earlier request is still pending.
-        self.0.try_send(()).ok();
+    /// Starts freeing all unused slots and the allocator's free pages. The future waits for that.
+    pub(super) fn free_all(&self) -> impl Future<Output = ()> + use<> {
+        let (request, done) = oneshot::channel();
+        self.0.send(request).ok();
+        async move { done.await.unwrap_or_default() }
     }
 }
 
@@ -37,17 +39,22 @@ impl TrimThread {
 pub(super) fn start(engine: &Engine, calls: usize) -> io::Result<TrimThread> {
     let engine = engine.weak();
     let mut trimmer = Trimmer::new(calls);
-    let (sender, requests) = sync_channel(1);
+    let (sender, requests) = channel();
     let trim = move || {
         loop {
-            let steps = match requests.recv_timeout(STEP_INTERVAL) {
-                Ok(()) => STEPS,
-                Err(RecvTimeoutError::Timeout) => 1,
+            // Dropping a request tells its sender that the work is done.
+            let pending = match requests.recv_timeout(STEP_INTERVAL) {
+                Ok(first) => Vec::from_iter(requests.try_iter().chain([first])),
+                Err(RecvTimeoutError::Timeout) => Vec::new(),
                 Err(RecvTimeoutError::Disconnected) => return,
             };
+            let steps = if pending.is_empty() { 1 } else { STEPS };
             let Some(engine) = engine.upgrade() else { return };
             if let Err(error) = (0..steps).try_for_each(|_| trimmer.step(&engine)) {
                 debug!("cannot free the memory of unused plugin instances: {error:#}");
+            }
+            if !pending.is_empty() {
+                outboxd_base::allocator::purge();
             }
         }
     };

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use futures::FutureExt as _;
 use outboxd_base::call_memory::{MemoryUser, SharedMemory};
 use outboxd_base::platform;
 use outboxd_brokers::{Brokers, Protocol};
@@ -15,13 +16,13 @@ use outboxd_egress::{
     SystemResolver, TlsRoots, client_config,
 };
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use wasmtime::Engine;
 use wasmtime::component::Linker;
 
 use super::call_state::CallState;
 use super::engine::{IDLE_BUILT_INS_MAX, Pooling, guest_engine, is_pool_nearly_full};
-use super::limiter::TotalLimit;
+use super::idle::AllIdleInstances;
 use super::pool_trim;
 use super::threads::GuestThreads;
 use super::ticker::Ticker;
@@ -50,9 +51,7 @@ pub struct SandboxOptions {
     pub resolver: Arc<dyn Resolve>,
     /// The largest payload of a message. Bytes; default 1 MiB.
     pub payload_bytes_max: u64,
-    /// The memory that all guests may hold together, beyond which a call fails. Bytes; default:
-    /// none. In any case, calls wait while the machine has no memory for them.
-    pub memory_total_max: Option<u64>,
+
     pub compiler: Compiler,
     /// The number of threads in each of the two main pools for guests: one for short calls, and one
     /// for long calls. Default: one per core, as far as the machine's other limits allow.
@@ -74,7 +73,7 @@ impl Default for SandboxOptions {
             proxies: Arc::default(),
             resolver: Arc::new(SystemResolver),
             payload_bytes_max: outboxd_core::PAYLOAD_BYTES_MAX_DEFAULT,
-            memory_total_max: None,
+
             compiler: Compiler::InProcess,
             threads: None,
         }
@@ -103,7 +102,7 @@ pub(crate) struct Sandbox {
     pub(crate) memory: Arc<SharedMemory>,
     /// Stands for the handlers in the host, which only claim.
     pub(crate) host_memory: MemoryUser,
-    pub(crate) total_limit: Arc<TotalLimit>,
+
     /// Each instance holds a clone, which counts them.
     pub(crate) instances: Arc<()>,
     /// How many calls a limit of the machine has ended.
@@ -124,8 +123,7 @@ pub(crate) struct Sandbox {
     pub(crate) idle_instances: Arc<Semaphore>,
     /// Permits for the idle instances of built-in plugins whose manifests don't ask for reuse.
     pub(crate) idle_built_ins: Arc<Semaphore>,
-    /// Tells all plugins to drop their idle instances, when there is no room or memory for others.
-    pub(crate) pool_pressure: Arc<Notify>,
+    pub(crate) all_idle: Arc<AllIdleInstances>,
     /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one
     /// slot, but its messages may go out in several partial ones, which must not exhaust the pool
     /// of instances.
@@ -147,11 +145,11 @@ impl Sandbox {
         })?;
         let link =
             |profile| linker(&engine, profile).map_err(|error| format!("no sandbox: {error:#}"));
-        let pool_pressure = Arc::new(Notify::new());
-        let idle_instances = pool_pressure.clone();
+        let all_idle = Arc::new(AllIdleInstances::default());
+        let idle_instances = all_idle.clone();
         let free_unused = move || {
-            idle_instances.notify_waiters();
-            trimmer.free_all();
+            idle_instances.drop_all();
+            trimmer.free_all().boxed()
         };
         Ok(Sandbox {
             std_linker: link(Profile::Std)?,
@@ -162,7 +160,7 @@ impl Sandbox {
             host_memory: MemoryUser::new("host"),
             instances: Arc::default(),
             shortages: AtomicU64::new(0),
-            total_limit: TotalLimit::new(options.memory_total_max.unwrap_or(u64::MAX >> 1)),
+
             payload_bytes_max: options.payload_bytes_max,
             plugin_settings: options.plugin_settings,
             secrets: options.secrets,
@@ -176,7 +174,7 @@ impl Sandbox {
             proxies: options.proxies,
             idle_instances: Arc::new(Semaphore::new(options.slots)),
             idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
-            pool_pressure,
+            all_idle,
             order_warnings: Arc::default(),
             extra_batch_calls: Semaphore::new(options.slots / 2),
             threads: GuestThreads::start(budget.threads.value.max(1)).map_err(|error| {

@@ -15,9 +15,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::cpu::CpuMeter;
 
-/// The `nice` value of the background threads, which gives them about a tenth of a core on a busy
-/// machine. At the lowest priority they would starve while holding locks that others need.
-const BACKGROUND_NICE: i32 = 10;
+/// The `nice` value of the background threads, which gives each a third of the CPU time of a normal
+/// one. With less, long calls starve on a machine that other programs keep busy.
+const BACKGROUND_NICE: i32 = 5;
 
 tokio::task_local! {
     /// Set within [`while_loading`].

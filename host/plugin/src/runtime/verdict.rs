@@ -46,6 +46,8 @@ pub(crate) struct Observations {
     pub(crate) unavailable: Option<String>,
     /// A body got no memory, or a request failed after a wait for memory.
     pub(crate) memory_shortage: Option<String>,
+    /// The call needed more memory than the machine can give to one call.
+    pub(crate) is_too_large: bool,
     /// The guest made a request, saved a checkpoint, or asked to pause its key.
     pub(crate) has_acted: bool,
     /// The call may have changed something outside the relay.
@@ -93,7 +95,7 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         || matches!(ended, CallEnd::Returned(Ok(())) if observed.unhandled_failure.is_some())
     {
         if let Some(why) = &observed.memory_shortage {
-            return host_fault(Reason::Overload, why.clone());
+            return shortage(observed, why.clone());
         }
         if let Some(why) = &observed.unavailable {
             return host_fault(Reason::Denied, why.clone());
@@ -132,7 +134,7 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         CallEnd::Returned(Err(Failure::Cancel(reason))) => {
             without_evidence(Outcome::Cancel { error: observed.with_host_errors(&reason) })
         }
-        CallEnd::Shortage(description) => host_fault(Reason::Overload, description),
+        CallEnd::Shortage(description) => shortage(observed, description),
         CallEnd::TimedOut => deadline_exceeded(observed),
         CallEnd::Stopped => interrupted(),
         CallEnd::Panicked(description) => host_fault(
@@ -145,12 +147,6 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
 
 /// Decides the verdict on a call that ended with an error instead of returning.
 fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> Verdict {
-    if observed.exceeded_limit == Some(ExceededLimit::HostMemory) {
-        return host_fault(
-            Reason::Overload,
-            "the memory limit for all plugins together is reached".into(),
-        );
-    }
     if error.downcast_ref::<Trap>() == Some(&Trap::Interrupt) {
         return classify_interrupt(error, observed, limits);
     }
@@ -195,7 +191,7 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
             observed,
             format!("asked for larger tables than any plugin may have{suffix}"),
         ),
-        Some(ExceededLimit::HostMemory) => host_fault(Reason::Overload, description),
+
         None if observed.refusal.is_some() => plugin_fault(Reason::Denied, observed, description),
         None => plugin_fault(Reason::Trap, observed, description),
     }
@@ -307,6 +303,16 @@ fn plugin_fault(reason: Reason, observed: &Observations, description: String) ->
     Verdict {
         outcome,
         evidence: if is_caused_by_message { Evidence::None } else { Evidence::Fault },
+    }
+}
+
+/// A call that can never fit fails as it would at `limits.memory`. Any other shortage is nobody's
+/// failure.
+fn shortage(observed: &Observations, description: String) -> Verdict {
+    if observed.is_too_large {
+        plugin_fault(Reason::Memory, observed, description)
+    } else {
+        host_fault(Reason::Overload, description)
     }
 }
 

@@ -38,8 +38,7 @@ pub async fn component_of(
     let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let bundle = Bundle { file, source: source.into(), source_map };
     let PluginOptions { cache_dir, sandbox, .. } = outboxd_daemon::plugin_options(config, vec![]);
-    let options =
-        SandboxOptions { slots: 1, pooling: Pooling::Off, memory_total_max: None, ..sandbox };
+    let options = SandboxOptions { slots: 1, pooling: Pooling::Off, ..sandbox };
     let component = match form {
         Form::Bytecode => {
             let (bytecode, _) = bundle.load(ENGINE.clone(), options, cache_dir.as_deref()).await?;

@@ -217,13 +217,24 @@ async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
 #[test]
 #[ignore = "tests/long kafka runs it"]
 fn a_quota_causes_no_timeouts_or_duplicates() {
+    deliver_under_a_quota(1);
+}
+
+#[test]
+#[ignore = "tests/long kafka runs it"]
+fn a_quota_causes_no_duplicates_with_many_topics() {
+    deliver_under_a_quota(20);
+}
+
+fn deliver_under_a_quota(topics: usize) {
     const COUNT: usize = 1000;
     let cluster = Cluster::lock();
-    let topic = cluster.broker(1).topic(&[&[1][..]; 6], &[]);
+    let topics = Vec::from_iter((0..topics).map(|_| cluster.broker(1).topic(&[&[1][..]; 6], &[])));
     cluster.broker(1).set_quota("limited", 200_000);
     let stage = Stage::sending_to(&cluster.peer.url(), "client_id = 'limited'");
     stage.manifest(&format!("{MANIFEST}[batch]\ncount = 100\n"));
-    let ids = stage.publish_lines(&topic, &vec![format!("{:?}", "x".repeat(10_000)); COUNT]);
+    let payloads = vec![format!("{:?}", "x".repeat(10_000)); COUNT / topics.len()];
+    let ids = Vec::from_iter(topics.iter().flat_map(|topic| stage.publish_lines(topic, &payloads)));
     let started = std::time::Instant::now();
     let relay = stage.relay();
 
@@ -236,7 +247,7 @@ fn a_quota_causes_no_timeouts_or_duplicates() {
         "{}",
         relay.log()
     );
-    let stored = cluster.peer.ids(&topic);
+    let stored = Vec::from_iter(topics.iter().flat_map(|topic| cluster.peer.ids(topic)));
     assert_eq!(stored.len(), COUNT);
     assert_eq!(BTreeSet::from_iter(stored), BTreeSet::from_iter(ids));
 }

@@ -21,10 +21,13 @@ mod tokens;
 mod topics;
 mod window;
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use rdkafka::metadata::{Metadata, MetadataTopic};
 use tokio::sync::{OnceCell, Semaphore};
@@ -34,8 +37,8 @@ use self::config::Config;
 use self::partitions::{Partitions, Plan, Replicas};
 use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
-use self::window::{Throttle, Windows};
-use crate::connection::{Connection, LATE_WRITE_MAX};
+use self::window::{Throttle, Window, Windows};
+use crate::connection::{Connection, LATE_WRITE_MAX, Pending};
 use crate::error::BrokerError;
 use crate::kafka_record::Record;
 use crate::message::Outgoing;
@@ -79,7 +82,7 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, BrokerError> {
         failing_since: Mutex::default(),
         partitions: Mutex::default(),
         probe: Semaphore::new(1),
-        windows: Windows::new(),
+        windows: Windows::default(),
     };
     kafka.wait_until_reachable(address_count_max).await?;
     Ok(kafka)
@@ -155,7 +158,7 @@ impl Kafka {
         // Sends may time out because librdkafka still uses a former leader, which needs a new
         // producer.
         if self.partitions.lock().has_timeouts(topic) {
-            let leaders_in_use = self.batching.leaders(topic);
+            let leaders_in_use = self.batching.statistics().leaders(topic).collect();
             self.partitions.lock().record_leaders_in_use(topic, &leaders_in_use, Instant::now());
         }
     }
@@ -172,6 +175,44 @@ impl Kafka {
 
     fn record_failure(&self) {
         self.failing_since.lock().get_or_insert_with(Instant::now);
+    }
+
+    async fn send_through(&self, window: &Window, message: &Outgoing) -> Result<(), BrokerError> {
+        let record = Record::of(message)?;
+        let bytes = message.body().len();
+        // Wait for room for at most half of the timeout, which leaves the rest for the send.
+        let wait_max = self.route.options.timeout / 2;
+
+        let room = window.acquire(bytes, wait_max, || self.batching.throttle());
+        let Some(window_permit) = message.queue_time().count(room).await else {
+            let mut why = String::from("Kafka has not acknowledged the earlier records yet");
+            if self.is_throttled() {
+                why += "; check this client's quota";
+            }
+            // Mark the error as throttling, so that the relay slows down.
+            return Err(BrokerError::Throttled(why));
+        };
+        let sent_at = Instant::now();
+        let mut sent = self.send_with(&self.batching, &record).await;
+        // Kafka refuses a whole batch because of one record, or because of its total size. So a
+        // refusal is final only if the record was sent alone.
+        if matches!(sent, Err(BrokerError::Refused(_))) {
+            let unbatched =
+                || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
+            sent = self.send_with(self.unbatched.get_or_try_init(unbatched).await?, &record).await;
+        }
+        if sent.as_ref().is_err_and(BrokerError::is_unconfirmed) {
+            self.record_failure();
+        }
+        sent?;
+        drop(window_permit);
+        window.record_acknowledged(bytes, sent_at.elapsed(), self.batching.throttle());
+        *self.failing_since.lock() = None;
+        let mut known = self.known_topic.lock();
+        if known.as_ref() != Some(&message.destination) {
+            *known = Some(message.destination.clone());
+        }
+        Ok(())
     }
 
     /// Sends a record through its partition's circuit breaker, and creates its topic if that is
@@ -238,46 +279,23 @@ fn replicas(topic: &MetadataTopic) -> Vec<Replicas> {
 #[async_trait]
 impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
-        let record = Record::of(message)?;
-        let bytes = message.body().len();
-        // Wait for room for at most half of the timeout, which leaves the rest for the send.
-        let wait_max = self.route.options.timeout / 2;
-        let window = self.windows.choose(&message.destination, self.batching.throttle());
-        let room = window.acquire(bytes, wait_max, || self.batching.throttle());
-        let Some(window_permit) = message.queue_time().count(room).await else {
-            let mut why = String::from("Kafka has not acknowledged the earlier records yet");
-            if self.is_throttled() {
-                why += "; check this client's quota";
-            }
-            // Mark the error as throttling, so that the relay slows down.
-            return Err(BrokerError::Throttled(why));
-        };
-        let sent_at = Instant::now();
-        let mut sent = self.send_with(&self.batching, &record).await;
-        // Kafka refuses a whole batch because of one record, or because of its total size. So a
-        // refusal is final only if the record was sent alone.
-        if matches!(sent, Err(BrokerError::Refused(_))) {
-            let unbatched =
-                || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
-            sent = self.send_with(self.unbatched.get_or_try_init(unbatched).await?, &record).await;
-        }
-        if sent.as_ref().is_err_and(BrokerError::is_unconfirmed) {
-            self.record_failure();
-        }
-        sent?;
-        drop(window_permit);
-        self.windows.record_acknowledged(
-            &window,
-            bytes,
-            sent_at.elapsed(),
-            self.batching.throttle(),
-        );
-        *self.failing_since.lock() = None;
-        let mut known = self.known_topic.lock();
-        if known.as_ref() != Some(&message.destination) {
-            *known = Some(message.destination.clone());
-        }
-        Ok(())
+        let brokers = self.batching.statistics().brokers_of(&message.destination);
+        self.send_through(&self.windows.of(brokers), message).await
+    }
+
+    /// A topic's records all wait in one window, which keeps them in order.
+    async fn send_all(&self, batch: &mut [Pending<'_>]) {
+        let statistics = self.batching.statistics();
+        let mut windows = HashMap::new();
+        let sends = batch.iter_mut().map(|pending| {
+            let message = pending.message;
+            let window: &Arc<Window> = windows
+                .entry(&message.destination)
+                .or_insert_with(|| self.windows.of(statistics.brokers_of(&message.destination)));
+            let window = window.clone();
+            async move { pending.result = Some(self.send_through(&window, message).await) }
+        });
+        FuturesUnordered::from_iter(sends).count().await;
     }
 
     async fn check(&self) -> Result<(), BrokerError> {

@@ -3,7 +3,6 @@
 //! librdkafka reports connection errors and throttling through callbacks, apart from any message.
 //! They are collected in `ClientStatus`, so that a send that times out can name the cause.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::config::Config;
 use super::errors::{NO_RESPONSE, connection_error, describe_code, is_no_response, logged_error};
-use super::statistics::{leaders, throttle_time};
+use super::statistics::Statistics;
 use super::tokens::Tokens;
 use super::window::Throttle;
 use crate::error::BrokerError;
@@ -64,10 +63,9 @@ struct ClientStatus {
     all_down: bool,
     /// The last time that a request or a handshake got no response.
     silent_at: Option<Instant>,
-    /// The last time that Kafka throttled the client, and for how long.
+
     throttle: Option<Throttle>,
-    /// The client's latest statistics, as JSON.
-    statistics: Arc<[u8]>,
+    statistics: Arc<Statistics>,
 }
 
 impl ClientStatus {
@@ -164,10 +162,9 @@ impl Producer {
         self.status.borrow().throttle
     }
 
-    /// Maps each partition of a topic to the ID of the broker that the client sends it to.
-    pub(super) fn leaders(&self, topic: &str) -> BTreeMap<i32, i32> {
-        let statistics = self.status.borrow().statistics.clone();
-        leaders(&statistics, topic)
+    /// Returns the client's latest statistics.
+    pub(super) fn statistics(&self) -> Arc<Statistics> {
+        self.status.borrow().statistics.clone()
     }
 
     fn classify_error(&self, error: &KafkaError, partition: i32) -> Failure {
@@ -324,10 +321,13 @@ impl ClientContext for Callbacks {
     }
 
     fn stats_raw(&self, json: &[u8]) {
-        let throttle = throttle_time(json).map(|time| Throttle { at: Instant::now(), time });
+        let Ok(statistics) = serde_json::from_slice::<Statistics>(json) else { return };
+
         self.status.send_modify(|status| {
-            status.throttle = throttle.or(status.throttle);
-            status.statistics = json.into();
+            if let Some(time) = statistics.throttle_time() {
+                status.throttle = Some(Throttle::after(status.throttle, time));
+            }
+            status.statistics = statistics.into();
         });
     }
 

@@ -1,52 +1,57 @@
 //! Reads two facts that librdkafka reports only in its JSON statistics: Kafka's throttle time, and
 //! the partition leaders that the client uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use serde::Deserialize;
 
-/// Returns the longest throttle time of any broker since the client's last statistics.
-pub(super) fn throttle_time(statistics: &[u8]) -> Option<Duration> {
-    #[derive(Deserialize)]
-    struct Statistics {
-        brokers: BTreeMap<String, Broker>,
-    }
-    #[derive(Deserialize)]
-    struct Broker {
-        throttle: Milliseconds,
-    }
-    #[derive(Deserialize)]
-    struct Milliseconds {
-        max: u64,
-    }
-    let statistics: Statistics = serde_json::from_slice(statistics).ok()?;
-    let longest = statistics.brokers.values().map(|broker| broker.throttle.max).max()?;
-    (longest > 0).then(|| Duration::from_millis(longest))
+#[derive(Default, Deserialize)]
+pub(super) struct Statistics {
+    brokers: HashMap<String, Broker>,
+    topics: HashMap<String, Topic>,
 }
 
-/// Returns the broker that the client takes for the leader of each of a topic's partitions.
-pub(super) fn leaders(statistics: &[u8], topic: &str) -> BTreeMap<i32, i32> {
-    #[derive(Deserialize)]
-    struct Statistics {
-        topics: BTreeMap<String, Topic>,
+#[derive(Deserialize)]
+struct Broker {
+    throttle: Milliseconds,
+}
+
+#[derive(Deserialize)]
+struct Milliseconds {
+    max: u64,
+}
+
+#[derive(Deserialize)]
+struct Topic {
+    partitions: BTreeMap<i32, Partition>,
+}
+
+#[derive(Deserialize)]
+struct Partition {
+    leader: i32,
+}
+
+impl Statistics {
+    /// Returns the longest throttle time of any broker since the client's last statistics.
+    pub(super) fn throttle_time(&self) -> Option<Duration> {
+        let longest = self.brokers.values().map(|broker| broker.throttle.max).max()?;
+        (longest > 0).then(|| Duration::from_millis(longest))
     }
-    #[derive(Deserialize)]
-    struct Topic {
-        partitions: BTreeMap<i32, Partition>,
+
+    /// Returns each of a topic's partitions, with the broker that the client takes for its leader.
+    pub(super) fn leaders(&self, topic: &str) -> impl Iterator<Item = (i32, i32)> {
+        let partitions = self.topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|(number, partition)| (*number, partition.leader))
     }
-    #[derive(Deserialize)]
-    struct Partition {
-        leader: i32,
+
+    /// Returns the brokers to which a topic's records go. A topic that the client hasn't used yet
+    /// may be on any broker that it uses.
+    pub(super) fn brokers_of(&self, topic: &str) -> BTreeSet<i32> {
+        let leaders = |topic| self.leaders(topic).map(|(_, leader)| leader).filter(|id| *id >= 0);
+        let own = BTreeSet::from_iter(leaders(topic));
+        if own.is_empty() { self.topics.keys().flat_map(|it| leaders(it)).collect() } else { own }
     }
-    let topic = serde_json::from_slice(statistics)
-        .ok()
-        .and_then(|mut all: Statistics| all.topics.remove(topic));
-    topic
-        .into_iter()
-        .flat_map(|topic| topic.partitions)
-        .map(|(number, partition)| (number, partition.leader))
-        .collect()
 }
 
 #[cfg(test)]
@@ -55,24 +60,25 @@ mod tests {
 
     #[test]
     fn one_broker_with_a_throttle_time_is_enough() {
-        let statistics = |max| {
-            format!(
-                r#"{{"brokers": {{"a": {{"throttle": {{"max": 0}}}}, "b": {{"throttle": {{"max": {max}}}}}}}}}"#
-            )
+        let throttle_time = |max| {
+            let brokers = serde_json::json!({ "a": { "throttle": { "max": 0 } }, "b": { "throttle": { "max": max } } });
+            let all = serde_json::json!({ "brokers": brokers, "topics": {} });
+            serde_json::from_value::<Statistics>(all).unwrap().throttle_time()
         };
 
-        assert_eq!(
-            [0, 850].map(|max| throttle_time(statistics(max).as_bytes())),
-            [None, Some(Duration::from_millis(850))]
-        );
+        assert_eq!([0, 850].map(throttle_time), [None, Some(Duration::from_millis(850))]);
     }
 
     #[test]
     fn the_leaders_are_those_of_one_topic() {
-        let statistics =
-            br#"{"topics": {"a": {"partitions": {"0": {"leader": 2}}}, "b": {"partitions": {}}}}"#;
+        let json = r#"{"brokers": {}, "topics": {
+            "a": {"partitions": {"0": {"leader": 2}, "-1": {"leader": -1}}},
+            "b": {"partitions": {"0": {"leader": 3}}}
+        }}"#;
+        let statistics: Statistics = serde_json::from_str(json).unwrap();
 
-        assert_eq!(leaders(statistics, "a"), [(0, 2)].into());
-        assert_eq!(leaders(statistics, "c"), [].into());
+        assert_eq!(Vec::from_iter(statistics.leaders("b")), [(0, 3)]);
+        assert_eq!(statistics.brokers_of("a"), [2].into());
+        assert_eq!(statistics.brokers_of("new"), [2, 3].into());
     }
 }

@@ -7,17 +7,18 @@
 //!
 //! To prevent that, the window of a throttled client holds only as many bytes as Kafka has recently
 //! accepted in a round trip and a quarter of a second. Each request also waits for the throttle
-//! time of the one before it. So while that time is long, only one record is in flight.
+//! time of the one before it. So once that time is long, only one record is in flight.
 //!
 //! Until Kafka throttles, the window holds several round trips of the latest throughput. It
 //! therefore doubles with each round trip to a distant cluster, and about four times a second for a
 //! near one. It must not grow faster there: Kafka accepts ten seconds of a quota at once, and then
 //! hardly reads for as long. A window that had doubled up to that burst would time out.
 //!
-//! A quota is for the whole client, so all topics share one window while Kafka throttles. Otherwise
-//! each has its own, or a slow broker's records would delay the topics on the other brokers.
+//! A quota is for a client's requests to one broker, whatever their topics. So topics that are on the
+//! same brokers share a window. With one window for all, a slow broker's records would delay the
+//! topics on the other brokers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,67 +50,48 @@ const LONG_THROTTLE_TIME: Duration = Duration::from_millis(50);
 const WAIT_EXTENSION: u32 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A throttle time that Kafka has reported.
+/// When Kafka has last throttled the client.
 #[derive(Clone, Copy)]
 pub(super) struct Throttle {
-    pub(super) at: Instant,
-    pub(super) time: Duration,
+    at: Instant,
+    /// The last time that its throttle time was long.
+    long_at: Option<Instant>,
 }
 
 impl Throttle {
+    /// Notes a throttle time that Kafka has just reported.
+    pub(super) fn after(earlier: Option<Throttle>, time: Duration) -> Throttle {
+        let at = Instant::now();
+        let long_at =
+            if time >= LONG_THROTTLE_TIME { Some(at) } else { earlier.and_then(|it| it.long_at) };
+        Throttle { at, long_at }
+    }
+
     pub(super) fn is_recent(self) -> bool {
         self.at.elapsed() < THROTTLE_LIFETIME
     }
 
-    /// Whether the throttle time is long, and Kafka is probably still applying it. A further report
-    /// takes one throttle time and its delay to arrive, and this allows twice that.
+    /// Whether the next requests may get a long throttle time. Kafka measures in whole seconds, so
+    /// until the excess has left its quota period, that time can jump from nothing to a second.
     fn delays_requests(self) -> bool {
-        self.time >= LONG_THROTTLE_TIME
-            && self.at.elapsed() < 2 * (self.time + THROTTLE_REPORT_DELAY)
+        self.long_at.is_some_and(|at| at.elapsed() < THROTTLE_LIFETIME)
     }
 }
 
-/// The windows of idle topics are dropped once there are this many.
-const TOPICS_MAX: usize = 1000;
+/// Idle windows are dropped once there are this many.
+const WINDOWS_MAX: usize = 1000;
 
-pub(super) struct Windows {
-    /// It counts the acknowledgements of all topics.
-    shared: Arc<Window>,
-    of_topics: Mutex<HashMap<String, Arc<Window>>>,
-}
+#[derive(Default)]
+pub(super) struct Windows(Mutex<HashMap<BTreeSet<i32>, Arc<Window>>>);
 
 impl Windows {
-    pub(super) fn new() -> Windows {
-        Windows { shared: Arc::new(Window::new()), of_topics: Mutex::default() }
-    }
-
-    /// Returns the window in which a record of this topic waits.
-    pub(super) fn choose(&self, topic: &str, throttle: Option<Throttle>) -> Arc<Window> {
-        if throttle.is_some_and(Throttle::is_recent) {
-            return self.shared.clone();
+    /// Returns the window of the topics on these brokers.
+    pub(super) fn of(&self, brokers: BTreeSet<i32>) -> Arc<Window> {
+        let mut windows = self.0.lock();
+        if windows.len() >= WINDOWS_MAX {
+            windows.retain(|_, window| Arc::strong_count(window) > 1);
         }
-        let mut of_topics = self.of_topics.lock();
-        if let Some(window) = of_topics.get(topic) {
-            return window.clone();
-        }
-        if of_topics.len() >= TOPICS_MAX {
-            of_topics.retain(|_, window| Arc::strong_count(window) > 1);
-        }
-        of_topics.entry(topic.into()).or_insert_with(|| Arc::new(Window::new())).clone()
-    }
-
-    /// See [`Window::record_acknowledged`]. `used` is the window that the record was sent in.
-    pub(super) fn record_acknowledged(
-        &self,
-        used: &Arc<Window>,
-        bytes: usize,
-        after: Duration,
-        throttle: Option<Throttle>,
-    ) {
-        used.record_acknowledged(bytes, after, throttle);
-        if !Arc::ptr_eq(used, &self.shared) {
-            self.shared.record_acknowledged(bytes, after, throttle);
-        }
+        windows.entry(brokers).or_insert_with(|| Arc::new(Window::new())).clone()
     }
 }
 
@@ -218,7 +200,12 @@ impl Window {
     }
 
     /// Counts a record that Kafka acknowledged this long `after` it was sent.
-    fn record_acknowledged(&self, bytes: usize, after: Duration, throttle: Option<Throttle>) {
+    pub(super) fn record_acknowledged(
+        &self,
+        bytes: usize,
+        after: Duration,
+        throttle: Option<Throttle>,
+    ) {
         let mut state = self.state.lock();
         state.recent.add(bytes);
         state.latest.add(bytes);
@@ -275,7 +262,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn while_kafka_throttles_one_record_is_in_flight_and_the_next_is_not_sent() {
         let window = Window::new();
-        let throttle = Some(Throttle { at: Instant::now(), time: 5 * WAIT_MAX });
+        let throttle = Some(Throttle::after(None, 5 * WAIT_MAX));
 
         let in_flight = fill(&window, 100, throttle);
 
@@ -284,16 +271,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_window_delays_another_topic_only_while_kafka_throttles() {
-        for (throttle, fitting) in
-            [(None, 6), (Some(Throttle { at: Instant::now(), time: Duration::ZERO }), 0)]
-        {
-            let windows = Windows::new();
-            let slow = windows.choose("slow", throttle);
-            let _in_flight = fill(&slow, 10_000, throttle);
+    async fn one_record_is_in_flight_for_a_quota_period_after_a_long_throttle_time() {
+        let window = Window::new();
+        let long = Throttle::after(None, LONG_THROTTLE_TIME);
+        tokio::time::sleep(QUOTA_PERIOD).await;
+        let short = Some(Throttle::after(Some(long), Duration::from_millis(1)));
+        assert_eq!(fill(&window, 10_000, short).len(), 1);
 
-            assert_eq!(fill(&windows.choose("other", throttle), 10_000, throttle).len(), fitting);
-        }
+        tokio::time::sleep(QUOTA_PERIOD).await;
+
+        assert_eq!(fill(&window, 10_000, short).len(), 6);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_window_delays_only_the_topics_on_the_same_brokers() {
+        let windows = Windows::default();
+        let slow = windows.of([1].into());
+        let _in_flight = fill(&slow, 10_000, None);
+
+        let fitting = [1, 2].map(|broker| fill(&windows.of([broker].into()), 10_000, None).len());
+
+        assert_eq!(fitting, [0, 6]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -344,7 +342,7 @@ mod tests {
         }
         assert!(sizes[1..].windows(2).all(|pair| pair[1] >= pair[0] * 18 / 10), "{sizes:?}");
 
-        let throttle = Some(Throttle { at: Instant::now(), time: Duration::from_millis(1) });
+        let throttle = Some(Throttle::after(None, Duration::from_millis(1)));
         assert_eq!(send_window(&window, round_trip, throttle).await, BYTES_MIN);
     }
 

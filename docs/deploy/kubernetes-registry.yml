@@ -1,11 +1,15 @@
 # A patch for the Deployment in kubernetes.yml, which adds a sidecar that pulls the plugins from an OCI registry. It needs Kubernetes 1.29
 # or later. See docs/guides/deploying-plugins.md#hot-reload-on-kubernetes.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: outboxd
 spec:
   template:
     spec:
       initContainers:
         - name: pull-plugins
-          image: ghcr.io/oras-project/oras:v1.2.3
+          image: ghcr.io/oras-project/oras:v1.3.3
           # This makes it a sidecar, which keeps running.
           restartPolicy: Always
           command: [sh, /script/pull-plugins.sh, registry.example.com/shop/plugins:production, /plugins]

@@ -1,6 +1,6 @@
 # Two relays on one PostgreSQL. They need a Secret "outboxd" with the keys "database" (the URL) and "admin-token", and the
 # plugins, as made by: kubectl create configmap outboxd-plugins --from-file=webhook.wasm --from-file=webhook.toml
-# (a ConfigMap holds 1 MiB; for larger plugins, add kubernetes-registry.yml). Relays notice changed plugins without a
+# (a ConfigMap holds 1 MiB; for larger plugins, use kustomization.yml). Relays notice changed plugins without a
 # restart. After a change of settings: kubectl rollout restart deployment outboxd
 # A new image may need "outboxd migrate" first, with the deployment scaled to 0: see docs/guides/upgrading.md.
 apiVersion: v1

@@ -196,24 +196,21 @@ fn under_load_a_push_changes_the_version_and_a_failed_pull_keeps_it() {
 
 #[test]
 #[ignore = "tests/long registry runs it"]
-fn the_patch_gives_a_valid_deployment() {
+fn the_kustomization_gives_a_valid_deployment() {
     let folder = TempDir::new().expect("a folder");
-    let manifests = include_str!("../../docs/deploy/kubernetes.yml");
-    let (_, deployment) = manifests.split_once("\n---\n").expect("two documents");
-    let file = folder.path().join("deployment.yml");
-    fs::write(&file, deployment).expect("written");
+    let file = folder.path().join("all.yml");
 
-    // With `--local`, it contacts no cluster.
+    // This contacts no cluster.
     let mut kubectl = Command::new(tool("kubectl").join("bin/kubectl"));
-    kubectl.args(["patch", "--local", "--output=yaml", "--filename"]).arg(&file);
-    kubectl.arg("--patch-file").arg(repository().join("docs/deploy/kubernetes-registry.yml"));
-    let patched = kubectl.env("KUBECONFIG", "/dev/null").output().expect("kubectl runs");
-    fs::write(&file, &patched.stdout).expect("written");
+    kubectl.arg("kustomize").arg(repository().join("docs/deploy"));
+    let built = kubectl.env("KUBECONFIG", "/dev/null").output().expect("kubectl runs");
+    fs::write(&file, &built.stdout).expect("written");
     let mut validator = Command::new(tool("deploy").join("bin/kubernetes-validate"));
     let validated = validator.arg("--strict").arg(&file).output().expect("the validator runs");
 
-    let text = String::from_utf8_lossy(&patched.stdout);
-    assert!(text.contains("name: pull-plugins"), "{}", String::from_utf8_lossy(&patched.stderr));
+    let text = String::from_utf8_lossy(&built.stdout);
+    assert!(text.contains("oras resolve"), "{}", String::from_utf8_lossy(&built.stderr));
+    assert_eq!(text.matches("name: pull-plugins-").count(), 2, "the script and its volume: {text}");
     assert!(text.contains("OUTBOXD_DATABASE_URL") && !text.contains("outboxd-plugins"), "{text}");
     assert!(validated.status.success(), "{}", String::from_utf8_lossy(&validated.stdout));
 }

@@ -32,17 +32,11 @@ impl PluginPauses {
         if *self.checked_topics.lock() == topics {
             return Ok(());
         }
-        loop {
-            match extend_to_new_topics(&*self.store, &plugins).await {
-                Ok(true) => break,
-                Ok(false) => {}
-                Err(error) if error.is_temporary() => return Err(error),
-                // Only warn about a permanent error, because returning it would stop all plugins.
-                Err(error) => {
-                    warn!("cannot pause the new topics of paused plugins: {error}");
-                    break;
-                }
-            }
+        match extend_to_new_topics(&*self.store, &plugins).await {
+            Ok(()) => {}
+            Err(error) if error.is_temporary() => return Err(error),
+            // Only warn about a permanent error, because returning it would stop all plugins.
+            Err(error) => warn!("cannot pause the new topics of paused plugins: {error}"),
         }
         *self.checked_topics.lock() = topics;
         Ok(())

@@ -18,6 +18,9 @@ use super::actor::{Person, Switch};
 use super::bulk::Done;
 use super::filter::{check_pausable, delivered_topics_of, find_plugin};
 
+/// How often a change of a pause is tried, while others change it at the same time.
+const TRIES_MAX: usize = 10;
+
 /// Pauses a topic, even one without messages. Fails if the name belongs to a plugin and not to a
 /// topic.
 pub async fn pause_topic(
@@ -140,12 +143,26 @@ pub async fn pause_plugin(
 }
 
 /// Extends the pause of each paused plugin to the topics that were added to its manifest since.
-/// Returns false if a resume or another relay has changed a pause meanwhile, so that the caller
-/// must try again.
 pub async fn extend_to_new_topics(
     store: &dyn OutboxAdmin,
     plugins: &[Routing],
-) -> Result<bool, OutboxError> {
+) -> Result<(), OutboxError> {
+    for _ in 0..TRIES_MAX {
+        if try_to_extend(store, plugins).await? {
+            return Ok(());
+        }
+    }
+    Err(unchanged_pauses())
+}
+
+fn unchanged_pauses() -> OutboxError {
+    OutboxError::broken(
+        "the database keeps ignoring changes to a plugin's pause; check the row-level security of the control table",
+    )
+}
+
+/// Returns false if a resume or another relay has changed a pause meanwhile.
+async fn try_to_extend(store: &dyn OutboxAdmin, plugins: &[Routing]) -> Result<bool, OutboxError> {
     let pauses = store.plugin_pauses().await?;
     for plugin in plugins {
         let own_pauses = || pauses.iter().filter(|pause| pause.plugin == plugin.plugin);
@@ -196,7 +213,10 @@ pub async fn resume_plugin(
     let resume = async {
         let was_paused = !own_pauses.is_empty();
         // A relay may have extended the pause between the read and the transaction.
-        while !own_pauses.is_empty() {
+        for _ in 0..TRIES_MAX {
+            if own_pauses.is_empty() {
+                return Ok(one_if(was_paused));
+            }
             let topics = own_pauses.iter().filter_map(|pause| match &pause.paused {
                 Paused::Topic(topic) => Some(PauseChange::ResumeTopic(topic.clone())),
                 Paused::Pattern(_) => None,
@@ -205,7 +225,7 @@ pub async fn resume_plugin(
             store.change_pauses(None, &Vec::from_iter(records.chain(topics))).await?;
             own_pauses = pauses_of(store, name).await?;
         }
-        Ok(one_if(was_paused))
+        Err(unchanged_pauses().into())
     };
     Ok(to_changed(person.changes(store, "resume", &format!("plugin {name:?}"), resume).await?))
 }

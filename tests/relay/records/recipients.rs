@@ -89,9 +89,9 @@ impl Model {
                 "hooks" => "endpoints.tenant = '{header.tenant}'".into(),
                 _ => format!("settings.url = '{}'", target.url(&format!("/{plugin}"))),
             };
-            // A probe would change a recipient's state, but a final attempt is never early.
-            let failures =
-                "settings.on_4xx = 'cancel'\nretry = { base = '1h', max = '1h', max_attempts = 2 }";
+            // A probe would change a recipient's state, but a final attempt is never early. With
+            // jitter, it could be due within seconds.
+            let failures = "settings.on_4xx = 'cancel'\nretry = { base = '1h', max = '1h', jitter = 0.0, max_attempts = 2 }";
             let manifest = format!("{WEBHOOK}{LOOPBACK}{routing}\n{destination}\n{failures}");
             write(&stage, &format!("plugins/{plugin}.toml"), &manifest);
         }

@@ -30,6 +30,31 @@ int sched_getaffinity(pid_t pid, size_t bytes, cpu_set_t *cores) {
 
 __attribute__((constructor)) static void allow_arenas(void) { mallopt(M_ARENA_MAX, CORES * 8); }
 """
+# A kernel whose setting is "always" treats every mapping as if it had asked for huge pages. This asks for them, also for
+# wasmtime's pools, which it maps without libc.
+HUGE_PAGES = r"""
+#include <pthread.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+static void *ask_for_huge_pages(void *unused) {
+    for (int round = 0; round < 20; round++, usleep(500000)) {
+        FILE *maps = fopen("/proc/self/maps", "r");
+        unsigned long from, to, inode;
+        char line[512];
+        while (maps && fgets(line, sizeof line, maps))
+            if (sscanf(line, "%lx-%lx %*s %*s %*s %lu", &from, &to, &inode) == 3 && !inode) madvise((void *)from, to - from, MADV_HUGEPAGE);
+        if (maps) fclose(maps);
+    }
+    return unused;
+}
+
+__attribute__((constructor)) static void start_asking(void) {
+    pthread_t thread;
+    pthread_create(&thread, 0, ask_for_huge_pages, 0);
+}
+"""
 
 
 @dataclass(frozen=True)
@@ -108,7 +133,8 @@ def container(machine: Machine, folder: Path) -> Iterator[Container]:
 
         # The compiler gets no environment variables, so the library is preloaded through a private view of /etc.
         compiler = ["cc", "-shared", "-fPIC", f"-DCORES={machine.cores}", "-xc", "-", "-o", folder / "cores.so"]
-        subprocess.run(compiler, input=MORE_CORES, text=True, check=True)
+        source = MORE_CORES + (HUGE_PAGES if os.environ.get("OUTBOXD_HUGE_PAGES") else "")
+        subprocess.run(compiler, input=source, text=True, check=True)
         (folder / "etc").mkdir()
         (folder / "etc/ld.so.preload").write_text(f"{folder}/cores.so\n")
         enter = """mount -t overlay overlay -o "lowerdir=$1/etc:/etc" /etc &&

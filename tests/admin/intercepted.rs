@@ -123,7 +123,10 @@ forward! {
         take_back(ids: &[MessageId]) -> u64;
         keep(intervention: &Intervention) -> ();
         interventions(limit: u32) -> Vec<Intervention>;
-        add_tallies(tallies: &[Tally]) -> ();
+        add_tallies(tallies: &[Tally], facts: &[outboxd_store::Fact]) -> ();
+        progress() -> outboxd_store::Progress;
+        failed_messages(ids: &[MessageId]) -> Vec<FailedMessage>;
+        forget_failures(ids: &[MessageId]) -> ();
         tallies(period: Period) -> Tallies;
     }
 }
@@ -136,7 +139,6 @@ forward! {
         bounded_stats() -> Vec<TopicStats>;
         finds_keys() -> bool;
         waits() -> Vec<TopicWaits>;
-        failed_messages(topic: &str) -> Vec<FailedMessage>;
         oldest_held(topic: &str) -> Vec<Duration>;
         key_wait(topic: &str, key: &str) -> KeyWait;
         endpoint_counts(within: Duration) -> EndpointCounts;

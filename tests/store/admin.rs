@@ -28,7 +28,7 @@ on_every_store! {
     stats_count_each_topic
     a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_resets_it
     a_held_message_reports_its_wait_and_its_keys_head_and_pause
-    failed_messages_are_those_that_wait_or_have_just_died
+    a_failed_message_shows_whether_it_was_discarded
     a_blocked_key_has_a_queue_and_hides_no_other_keys_wait
     enabled_endpoints_are_counted_by_their_failures
     a_redrive_resets_the_attempts_of_a_dead_letter
@@ -578,26 +578,22 @@ async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: Test
     );
 }
 
-async fn failed_messages_are_those_that_wait_or_have_just_died(store: TestStore) {
-    let failed = async || store.admin.failed_messages(TOPIC).await.unwrap();
-    store.publish_one(draft(TOPIC)).await;
-    assert_eq!(failed().await, []);
-
-    store.settle_one(&store.claim_one().await, retry(10 * MINUTE)).await;
-    let [waiting] = &failed().await[..] else { panic!("{:?}", failed().await) };
-    assert!((0..60_000).contains(&(waiting.now_ms - waiting.failing_since_ms)), "{waiting:?}");
-    assert_eq!((waiting.dead_at_ms, waiting.has_queue), (None, false));
-    assert_eq!(store.admin.failed_messages("other").await.unwrap(), []);
-
-    store.age(10 * MINUTE).await;
+async fn a_failed_message_shows_whether_it_was_discarded(store: TestStore) {
+    let id = store.publish_one(draft(TOPIC)).await;
     store.settle_one(&store.claim_one().await, dead()).await;
-    assert!(matches!(&failed().await[..], [dead] if dead.dead_at_ms.is_some()));
-    store.age(61 * MINUTE).await;
-    assert_eq!(failed().await, []);
+    let ids = [id, outboxd_core::MessageId(uuid::Uuid::new_v4())];
+    let failed = async || store.admin.failed_messages(&ids).await.unwrap();
+    let waiting = outboxd_store::FailedMessage { id, is_discarded: false, has_queue: false };
+    assert_eq!(failed().await, [waiting]);
+
+    let dead_letter = Selection::InStates { ids: vec![id], states: vec![State::Dead] };
+    store.admin.discard(&dead_letter, 1).await.unwrap();
+
+    assert_eq!(failed().await, [outboxd_store::FailedMessage { is_discarded: true, ..waiting }]);
 }
 
 async fn a_blocked_key_has_a_queue_and_hides_no_other_keys_wait(store: TestStore) {
-    store.publish_keyed(&["blocked"; 5]).await;
+    let blocked = store.publish_keyed(&["blocked"; 5]).await;
     store.age(60 * MINUTE).await;
     store.settle_one(&store.claim_by_key(9, BLOCK).await[0], dead()).await;
     store.age(90 * MINUTE).await;
@@ -606,7 +602,7 @@ async fn a_blocked_key_has_a_queue_and_hides_no_other_keys_wait(store: TestStore
     assert_eq!(store.claim_by_key(9, BLOCK).await.len(), 1);
 
     let ages = store.admin.oldest_held(TOPIC).await.unwrap();
-    let failed = store.admin.failed_messages(TOPIC).await.unwrap();
+    let failed = store.admin.failed_messages(&blocked[..1]).await.unwrap();
 
     assert!(matches!(ages[..], [age] if (9 * MINUTE..12 * MINUTE).contains(&age)), "{ages:?}");
     assert!(matches!(&failed[..], [head] if head.has_queue), "{failed:?}");

@@ -461,6 +461,7 @@ fn settlement(lease: Claimed, transition: Transition) -> Settlement {
         transition,
         order,
         has_key: true,
+        endpoint: None,
         rest: KeyPause::default(),
         record,
         follow_ups: vec![],

@@ -6,7 +6,7 @@ use outboxd_core::{
     AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
-use outboxd_store::{Extent, Intervention, Period, Scanned, Search, Selection, Tally};
+use outboxd_store::{Event, Extent, Fact, Intervention, Period, Scanned, Search, Selection, Tally};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, on_every_store, retry};
 
@@ -21,6 +21,7 @@ on_every_store! {
     a_redrive_can_be_undone_except_where_a_key_would_be_blocked
     audit_entries_are_listed_unchanged_and_newest_first
     rollups_of_relays_that_write_at_once_add_up
+    the_latest_of_each_fact_is_kept_until_it_is_forgotten_or_too_old
 }
 
 mod aged {
@@ -267,7 +268,8 @@ async fn rollups_of_relays_that_write_at_once_add_up(store: TestStore) {
     let one = [tally("é", 9), tally("", 1)];
     let other = [tally("", 1), tally("é", 4)];
     for _ in 0..5 {
-        tokio::try_join!(store.admin.add_tallies(&one), store.admin.add_tallies(&other)).unwrap();
+        tokio::try_join!(store.admin.add_tallies(&one, &[]), store.admin.add_tallies(&other, &[]))
+            .unwrap();
     }
 
     for period in Period::ALL {
@@ -284,12 +286,44 @@ async fn rollups_of_relays_that_write_at_once_add_up(store: TestStore) {
 }
 
 async fn rollups_older_than_their_period_are_deleted(store: TestStore) {
-    store.admin.add_tallies(&[tally("old", 0)]).await.unwrap();
+    store.admin.add_tallies(&[tally("old", 0)], &[]).await.unwrap();
     store.execute("update outbox_tallies set slot = slot - 50").await.unwrap();
     assert_eq!(store.admin.tallies(Period::Day).await.unwrap().rows, []);
 
-    store.admin.add_tallies(&[tally("new", 0)]).await.unwrap();
+    store.admin.add_tallies(&[tally("new", 0)], &[]).await.unwrap();
 
     assert_eq!(store.admin.tallies(Period::Hour).await.unwrap().rows.len(), 2);
     assert_eq!(store.execute("delete from outbox_tallies where cause = 'old'").await.unwrap(), 1);
+}
+
+async fn the_latest_of_each_fact_is_kept_until_it_is_forgotten_or_too_old(store: TestStore) {
+    let [plain, webhook] = [(); 2].map(|()| MessageId(uuid::Uuid::new_v4()));
+    let fact = |event, hours| Fact { topic: "é".into(), event, age: hours * HOUR };
+    let failed =
+        |id, endpoint: Option<&str>| Event::Failed { id, endpoint: endpoint.map(Into::into) };
+    let write = async |facts: &[Fact]| store.admin.add_tallies(&[], facts).await.unwrap();
+    let read = async || {
+        let facts = store.admin.progress().await.unwrap().facts.into_iter();
+        let mut facts = Vec::from_iter(facts.map(|fact| {
+            assert_eq!(fact.topic, "é");
+            (fact.age.div_duration_f64(HOUR).round() as u32, fact.event)
+        }));
+        facts.sort();
+        facts
+    };
+    write(&[fact(Event::Delivered, 3)]).await;
+    assert_eq!(read().await, []);
+
+    write(&[fact(Event::Delivered, 4), fact(failed(plain, None), 200)]).await;
+    assert_eq!(read().await, [(3, Event::Delivered)]);
+    store.admin.forget_failures(&[]).await.unwrap();
+    assert_eq!(read().await, []);
+
+    write(&[fact(failed(plain, None), 1), fact(failed(webhook, Some("ep_1")), 2)]).await;
+    let all = [(1, failed(plain, None)), (2, failed(webhook, Some("ep_1"))), (3, Event::Delivered)];
+    assert_eq!(read().await, all);
+    assert_eq!(store.admin.tallies(Period::Day).await.unwrap().rows, []);
+
+    store.admin.forget_failures(&[webhook]).await.unwrap();
+    assert_eq!(read().await, [(1, failed(plain, None)), (3, Event::Delivered)]);
 }

@@ -65,7 +65,7 @@ async fn a_topic_that_went_quiet_before_the_relay_started_gets_a_bound(store: Te
     let _report = pile_up_dead_entries(&store).await;
     store
         .admin
-        .add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }])
+        .add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }], &[])
         .await
         .unwrap();
     let relay = store.outbox.clone();

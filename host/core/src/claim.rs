@@ -106,6 +106,8 @@ pub struct Settlement {
     pub order: Order,
     /// Whether the message has a key, which the settle may have to update.
     pub has_key: bool,
+    /// Set if the message is for a customer's endpoint.
+    pub endpoint: Option<String>,
     /// The pause and the failure count to apply to the message's key.
     pub rest: KeyPause,
     pub record: AttemptRecord,
@@ -153,6 +155,8 @@ impl Settlement {
             transition,
             order: claim.order,
             has_key: claim.message.key.is_some(),
+            endpoint: (claim.message.key.clone())
+                .filter(|_| crate::CopyTopic::is_for_endpoints(&claim.message.topic)),
             rest: KeyPause::default(),
             record: AttemptRecord::of(claim.attempt),
             follow_ups: Vec::new(),

@@ -56,13 +56,13 @@ pub mod wake;
 
 pub use admin::contents::{FinishedMessage, OutboxContents, Remnant};
 pub use admin::delivered_summary::Kept;
+pub use admin::progress::{Event, Fact, FailedMessage, Progress};
 pub use admin::recipient_search::{Copies, RecipientSearch};
 pub use admin::records::{
     Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search,
 };
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
-pub use admin::waits::FailedMessage;
 pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};
 pub use admin::whole_words::contains_whole_words;
 pub use admin::{

@@ -169,7 +169,7 @@ macro_rules! with_common_names {
             "sql/schedules": list_schedules register_schedule publish_tick;
             "sql/shared_limits": read_limit;
             "sql/control": list_markers_with_time;
-            "sql/stats": stats topic_waits failed_messages oldest_held read_rollups;
+            "sql/stats": stats topic_waits failed_messages forget_failures oldest_held read_rollups;
             "sql/audit_log": write_audit_entry list_audit_entries;
             "sql/retention": delivered_age_and_size finished_page purge_ids purge_replace_keys;
             "sql/erasure": erase_messages erase_endpoint_errors erase_keys erase_replace_keys;
@@ -178,6 +178,7 @@ macro_rules! with_common_names {
             "../database/sql/checkpoints": show_checkpoint;
             "../database/sql/endpoints": show_endpoint disable_endpoint enable_endpoint
                 delete_endpoint;
+            "../database/sql/stats": read_progress;
             "../database/sql/schedules": record_tick;
             "../database/sql/shared_limits": add_limit write_limit;
             "../database/sql/control": pause_topic resume_topic add_marker list_markers

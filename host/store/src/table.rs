@@ -112,6 +112,7 @@ impl Names {
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
         names.set_fragment("now", "now()");
+        names.set_fragment("epoch_ms", "(extract(epoch from now()) * 1000)::bigint");
         PARAMETERS.into_iter().for_each(|(slot, _)| names.set_fragment(slot, slot));
         fragments!(names, "postgres/sql/fragments":
             summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
@@ -156,6 +157,7 @@ impl Names {
             names.set(check, backquoted(&table.derived(check)));
         }
         names.set_fragment("now", "utc_timestamp(6)");
+        names.set_fragment("epoch_ms", "timestampdiff(microsecond, '1970-01-01', {now}) div 1000");
         PARAMETERS
             .into_iter()
             .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
@@ -200,6 +202,7 @@ impl Names {
         // epoch's Julian day instead.
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
+        names.set_fragment("epoch_ms", "{now}");
         PARAMETERS
             .into_iter()
             .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));

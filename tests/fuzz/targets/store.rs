@@ -254,6 +254,7 @@ impl Run {
             transition,
             order: Order::None,
             has_key: false,
+            endpoint: None,
             rest: Default::default(),
             record,
             follow_ups: vec![],

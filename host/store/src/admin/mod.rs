@@ -8,6 +8,7 @@
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
 pub mod needle;
+pub(crate) mod progress;
 pub(crate) mod purge;
 pub(crate) mod recipient_search;
 pub mod record_rows;
@@ -75,9 +76,6 @@ pub trait OutboxAdmin:
     /// Returns how long each topic's failed and held messages have been waiting, in no order. It
     /// costs less than [`OutboxAdmin::stats`].
     async fn waits(&self) -> Result<Vec<crate::TopicWaits>, OutboxError>;
-
-    /// Returns a sample of a topic's failed messages that wait, block a key or have just died.
-    async fn failed_messages(&self, topic: &str) -> Result<Vec<crate::FailedMessage>, OutboxError>;
 
     /// Returns the ages of a topic's two oldest messages that are held for different keys. It
     /// leaves out keys that are blocked, paused, failing or wait for a delay.

@@ -12,6 +12,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use crate::RecipientSearch;
+use crate::{Fact, FailedMessage, Progress};
 use async_trait::async_trait;
 use outboxd_core::{
     CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State,
@@ -71,7 +72,19 @@ pub trait OutboxRecords: Send + Sync {
     /// Adds counts to the rollups, in the current time slot of each period. It also deletes the
     /// time slots that are older than their period. No two of `tallies` may have the same topic and
     /// cause.
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError>;
+    ///
+    /// The same write stores `facts`, of which no two may have the same topic and event. Where such
+    /// a fact is stored already, the later one stays.
+    async fn add_tallies(&self, tallies: &[Tally], facts: &[Fact]) -> Result<(), OutboxError>;
+
+    /// Reads the facts that all relays have stored.
+    async fn progress(&self) -> Result<Progress, OutboxError>;
+
+    /// Reads what has become of these messages. Those that no longer exist are left out.
+    async fn failed_messages(&self, ids: &[MessageId]) -> Result<Vec<FailedMessage>, OutboxError>;
+
+    /// Deletes the facts that these messages have failed, and all facts that are too old.
+    async fn forget_failures(&self, ids: &[MessageId]) -> Result<(), OutboxError>;
 
     /// Reads the rollups of a period, summed over all relays.
     async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError>;

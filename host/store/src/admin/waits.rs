@@ -23,31 +23,6 @@ pub struct TopicWaits {
     pub held_back: Option<Duration>,
 }
 
-/// A message that has failed. Its times are milliseconds since the epoch, on the database's clock.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FailedMessage {
-    pub now_ms: i64,
-    pub key: Option<String>,
-    pub failing_since_ms: i64,
-    pub dead_at_ms: Option<i64>,
-    /// Whether at least four messages are held for its key.
-    pub has_queue: bool,
-}
-
-type FailedMessageRow = (i64, Option<Text>, Option<i64>, Option<i64>, bool);
-
-impl FailedMessage {
-    /// Reads the result of `failed_messages.sql`. A message that was redriven since is left out.
-    pub fn from_rows(rows: Vec<FailedMessageRow>) -> Vec<FailedMessage> {
-        let read = |(now_ms, key, failing_since_ms, dead_at_ms, has_queue): FailedMessageRow| {
-            let failing_since_ms = failing_since_ms.or(dead_at_ms)?;
-            let key = key.map(String::from);
-            Some(FailedMessage { now_ms, key, failing_since_ms, dead_at_ms, has_queue })
-        };
-        rows.into_iter().filter_map(read).collect()
-    }
-}
-
 /// What keeps the messages of one key waiting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

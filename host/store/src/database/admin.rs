@@ -11,7 +11,7 @@ use outboxd_core::MessageId;
 use super::{Database, Reader, query};
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::admin::purge::purge_in_batches;
-use crate::admin::waits::{self, FailedMessage};
+use crate::admin::waits;
 use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
 use crate::row::{DetailRow, RateLimitedRow};
 use crate::schema::{Caller, ENVIRONMENT_MARKER, UPGRADE_ENVIRONMENT, plan};
@@ -89,10 +89,6 @@ impl<D: Database> OutboxAdmin for D {
         Ok(rows.into_iter().map(|(tenant,)| tenant.0).collect())
     }
 
-    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, OutboxError> {
-        Ok(FailedMessage::from_rows(self.rows(query!(self.sql().failed_messages, topic)).await?))
-    }
-
     async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, OutboxError> {
         let rows: Vec<(i64,)> = self.rows(query!(self.sql().oldest_held, topic)).await?;
         Ok(rows.into_iter().map(|(age_ms,)| waits::duration(age_ms)).collect())
@@ -162,13 +158,10 @@ impl<D: Database> OutboxAdmin for D {
     async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError> {
         let key = |name: &str| format!("{ENVIRONMENT_MARKER}{name}\"");
         let key_to_keep = environment.map(key).unwrap_or_default();
-        if environment.is_some() {
-            self.execute(query!(self.sql().add_marker, &key_to_keep)).await?;
-        }
-        for name in self.environments().await? {
-            self.execute(query!(self.sql().delete_markers, key(&name), &key_to_keep)).await?;
-        }
-        Ok(())
+        let add = environment.map(|_| query!(self.sql().add_marker, &key_to_keep));
+        let delete = |name: String| query!(self.sql().delete_markers, key(&name), &key_to_keep);
+        let deletes = self.environments().await?.into_iter().map(delete);
+        self.transaction(None, add.into_iter().chain(deletes).collect()).await.map(drop)
     }
 
     /// Reads the age and the size of the delivered messages that are still in the table.

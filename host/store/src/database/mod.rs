@@ -18,6 +18,7 @@ mod stable_ids;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin::progress::FactRow;
 use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 use sqlx::FromRow;
@@ -285,8 +286,8 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
-    /// Adds counts to the charts' rollups.
-    async fn write_rollups(&self, rollups: &[Tally]) -> Result<(), OutboxError>;
+    /// Adds counts to the charts' rollups, and stores the facts in the same table.
+    async fn write_rollups(&self, rollups: &[Tally], facts: &[FactRow]) -> Result<(), OutboxError>;
 
     /// Makes messages pending again, for a replay.
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, OutboxError>;

@@ -11,8 +11,8 @@ use super::{Database, query};
 use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
 use crate::admin::rollups::ROLLUPS_MAX;
 use crate::{
-    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxError, OutboxRecords, Period,
-    Scanned, Search, Tallies, Tally,
+    Extent, Fact, FailedMessage, Intervention, Listed, MessageDetail, MessageStatus, OutboxError,
+    OutboxRecords, Period, Progress, Scanned, Search, Tallies, Tally,
 };
 
 #[async_trait]
@@ -85,8 +85,22 @@ impl<D: Database> OutboxRecords for D {
             .map(convert_rows)
     }
 
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
-        self.write_rollups(tallies).await
+    async fn add_tallies(&self, tallies: &[Tally], facts: &[Fact]) -> Result<(), OutboxError> {
+        self.write_rollups(tallies, &Fact::rows(facts)).await
+    }
+
+    async fn progress(&self) -> Result<Progress, OutboxError> {
+        let read = query!(self.sql().read_progress, Fact::AGE_MAX, ROLLUPS_MAX);
+        self.rows(read).await.map(Progress::from_rows)
+    }
+
+    async fn failed_messages(&self, ids: &[MessageId]) -> Result<Vec<FailedMessage>, OutboxError> {
+        self.rows(query!(self.sql().failed_messages, ids)).await.map(FailedMessage::from_rows)
+    }
+
+    async fn forget_failures(&self, ids: &[MessageId]) -> Result<(), OutboxError> {
+        let ids = Vec::from_iter(ids.iter().map(MessageId::to_string));
+        self.execute(query!(self.sql().forget_failures, ids, Fact::AGE_MAX)).await.map(drop)
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError> {

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use crate::admin::progress::FactRow;
 use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 use uuid::Uuid;
@@ -321,8 +322,8 @@ impl Database for MySql {
 
     /// Adds the counts to the current time slot of each chart period, and deletes the time slots
     /// that have become too old.
-    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
-        if tallies.is_empty() {
+    async fn write_rollups(&self, tallies: &[Tally], facts: &[FactRow]) -> Result<(), OutboxError> {
+        if tallies.is_empty() && facts.is_empty() {
             return Ok(());
         }
         let current_slot = |period: Period| {
@@ -350,6 +351,9 @@ impl Database for MySql {
                 )
             })
         });
+        let facts = facts.iter().map(|FactRow { slot, topic, cause, age_ms }| {
+            fill!("(0, ?1, ?2, ?3, 0, 0, timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000 - ?4)", slot, topic, cause, age_ms)
+        });
         let is_too_old = |period: Period| {
             fill!(
                 "slot_ms = ?1 and slot <= ?2 - ?3",
@@ -361,7 +365,7 @@ impl Database for MySql {
         let add = fill!(
             self.sql.add_rollups,
             Sql::any(Period::ALL.into_iter().map(is_too_old)),
-            list(rows)
+            list(facts.chain(rows))
         );
         self.admin.execute(add).await.map(drop)
     }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin::progress::FactRow;
 use async_trait::async_trait;
 use outboxd_core::{MessageId, State, quoted};
 use serde_json::json;
@@ -209,11 +210,14 @@ impl Database for Postgres {
     }
 
     /// Adds counts to the current time slot of each chart period.
-    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
+    async fn write_rollups(&self, tallies: &[Tally], facts: &[FactRow]) -> Result<(), OutboxError> {
         let add = self
             .bind_parameters(query!(self.sql.add_rollups))
             .bind(Period::ALL.map(Period::slot_ms));
-        let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
+        let add = add
+            .bind(Period::ALL.map(Period::slots))
+            .bind(json!(tallies).to_string())
+            .bind(json!(facts).to_string());
         self.admin.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
     }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::admin::progress::FactRow;
 use async_trait::async_trait;
 use outboxd_core::failure::Pick;
 use outboxd_core::{MessageId, State};
@@ -253,11 +254,11 @@ impl Database for Sqlite {
         }
     }
 
-    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
+    async fn write_rollups(&self, tallies: &[Tally], facts: &[FactRow]) -> Result<(), OutboxError> {
         let periods = json!(Period::ALL.map(|period| [period.slot_ms(), period.slots()]));
-        self.execute(query!(self.sql.add_rollups, periods.to_string(), json!(tallies).to_string()))
-            .await
-            .map(drop)
+        let [periods, tallies, facts] =
+            [periods, json!(tallies), json!(facts)].map(|it| it.to_string());
+        self.execute(query!(self.sql.add_rollups, periods, tallies, facts)).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, OutboxError> {

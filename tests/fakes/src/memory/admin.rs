@@ -13,7 +13,7 @@ use outboxd_store::{Kept, Listening, SnapshotHolder};
 
 use super::{MemoryStore, Row, is_live};
 use outboxd_store::admin::PAYLOAD_SHOWN_BYTES_MAX;
-use outboxd_store::admin::waits::{FailedMessage, duration};
+use outboxd_store::admin::waits::duration;
 use outboxd_store::key_updates::KeyUpdate;
 use outboxd_store::retries::counts_held_back_as_due;
 use outboxd_store::row::milliseconds;
@@ -127,31 +127,6 @@ impl OutboxAdmin for MemoryStore {
                 })
                 .collect(),
         ))
-    }
-
-    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, OutboxError> {
-        let table = self.table();
-        let now = table.now();
-        let rows = table.rows.values().filter(|row| row.topic == topic);
-        let mut held = BTreeMap::<_, usize>::new();
-        for row in rows.clone().filter(|row| row.state == State::Held) {
-            *held.entry(&row.key).or_default() += 1;
-        }
-        let heads = table.keys.values().filter_map(|key| Some(table.rows.get(&key.head?)?.seq));
-        let heads = Vec::from_iter(heads);
-        let failed = rows.filter(|row| {
-            let is_old = row.state == State::Dead && row.dead_at < Some(now - 3_600_000);
-            let is_over = row.state == State::Delivered || (is_old && !heads.contains(&row.seq));
-            row.reason.is_some() && !row.has_only_waited() && !is_discarded(row) && !is_over
-        });
-        let columns = |row: &Row| {
-            let (since, dead_at) = match row.state {
-                State::Dead => (row.history.first().map(|first| first.at_ms), row.dead_at),
-                _ => (row.failing_for_ms(now).map(|ms| now - ms), None),
-            };
-            (now, row.key.clone().map(Text), since, dead_at, held.get(&row.key) >= Some(&4))
-        };
-        Ok(FailedMessage::from_rows(failed.map(columns).collect()))
     }
 
     async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, OutboxError> {

@@ -58,6 +58,8 @@ pub(crate) struct Table {
     audit_log: Vec<Intervention>,
     /// The aggregated counts for the charts.
     rollups: TallySheet,
+    /// The time of each topic's last delivery, and of its failures.
+    facts: std::collections::BTreeMap<(String, outboxd_store::Event), i64>,
     schedules: BTreeMap<String, StoredSchedule>,
     /// The revision and the state of each shared limit.
     limits: BTreeMap<String, (i64, String)>,
@@ -131,6 +133,7 @@ impl MemoryStore {
             deploys: deploys::Deploys::default(),
             audit_log: Vec::new(),
             rollups: TallySheet::default(),
+            facts: Default::default(),
             schedules: BTreeMap::new(),
             limits: BTreeMap::new(),
             endpoints: BTreeMap::new(),

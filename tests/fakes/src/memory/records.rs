@@ -12,6 +12,9 @@ use super::admin::{detail, is_discarded, summary};
 use super::{MemoryStore, Row};
 use outboxd_store::admin::needle::Needle;
 use outboxd_store::admin::record_rows::read_scan;
+use outboxd_store::admin::waits::duration;
+use outboxd_store::row::milliseconds;
+use outboxd_store::{Event, Fact, FailedMessage, Progress};
 use outboxd_store::{
     Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxError,
     OutboxRecords, Period, Scanned, Search, Tallies, Tally,
@@ -158,10 +161,51 @@ impl OutboxRecords for MemoryStore {
         Ok(self.table().audit_log.iter().rev().take(limit as usize).cloned().collect())
     }
 
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
+    async fn add_tallies(&self, tallies: &[Tally], facts: &[Fact]) -> Result<(), OutboxError> {
         let mut table = self.table();
         let now = table.now();
         table.rollups.add(now, tallies);
+        for Fact { topic, event, age } in facts {
+            let at = now - milliseconds(*age);
+            let stored = table.facts.entry((topic.clone(), event.clone())).or_insert(at);
+            *stored = at.max(*stored);
+        }
+        Ok(())
+    }
+
+    async fn progress(&self) -> Result<Progress, OutboxError> {
+        let table = self.table();
+        let now_ms = table.now();
+        let has_failure = table.facts.keys().any(|(_, event)| *event != Event::Delivered);
+        let facts = table.facts.iter().map(|((topic, event), at)| Fact {
+            topic: topic.clone(),
+            event: event.clone(),
+            age: duration(now_ms - at),
+        });
+        let facts = facts.filter(|fact| has_failure && fact.age < Fact::AGE_MAX).collect();
+        Ok(Progress { now_ms, facts })
+    }
+
+    async fn failed_messages(&self, ids: &[MessageId]) -> Result<Vec<FailedMessage>, OutboxError> {
+        let table = self.table();
+        let failed = |id: &MessageId| {
+            let row = table.rows.get(id)?;
+            let is_behind = |other: &&Row| {
+                other.state == State::Held && other.topic == row.topic && other.key == row.key
+            };
+            let has_queue = table.rows.values().filter(is_behind).nth(3).is_some();
+            let is_discarded = row.state == State::Dead && is_discarded(row);
+            Some(FailedMessage { id: *id, is_discarded, has_queue })
+        };
+        Ok(ids.iter().filter_map(failed).collect())
+    }
+
+    async fn forget_failures(&self, ids: &[MessageId]) -> Result<(), OutboxError> {
+        let mut table = self.table();
+        let oldest = table.now() - milliseconds(Fact::AGE_MAX);
+        table.facts.retain(|(_, event), at| {
+            *at > oldest && !matches!(event, Event::Failed { id, .. } if ids.contains(id))
+        });
         Ok(())
     }
 

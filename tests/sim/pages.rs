@@ -1,7 +1,7 @@
 //! Crosses each real stop with each harmless situation. The stop pages within 15 minutes and
 //! without a gap, and the harmless situation alone never does.
 //!
-//! Delivered messages are deleted at once. An ordinary run takes a sample of the pairs, and
+//! That holds for each relay, also just after a restart. Delivered messages are deleted at once. An ordinary run takes a sample of the pairs, and
 //! `OUTBOXD_ALL_PAIRS=1` runs all.
 
 use std::sync::Arc;
@@ -12,12 +12,13 @@ use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handler, Route};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Blame, Claim, OnDead, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, Reason, Target,
+    Admission, Blame, Claim, MessageId, OnDead, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, Reason,
+    State, Target,
 };
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::metrics::{Gauges, Metered, Recent, Snapshot, count_until};
-use outboxd_store::{NewEndpoint, OnDelivered, OutboxAdmin, OutboxEndpoints as _};
+use outboxd_store::{NewEndpoint, OnDelivered, OutboxAdmin, OutboxEndpoints as _, Selection};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -50,6 +51,8 @@ enum Traffic {
     AllCancelled,
     Crashes,
     TooSlow,
+    /// The target fails, and each failed message is deleted within a minute, as by a replacement.
+    RowsDisappear,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -59,7 +62,19 @@ enum Harmless {
     PausedTopic,
     ThreeDeparted,
     ManyTopics,
-    Restarts,
+    /// Five bad messages fail just before the last delivery of the day.
+    FiveBad,
+    /// An operator discards five bad messages, which were the last of the day.
+    Discarded,
+}
+
+/// How many relays run, and whether one of them restarts every five minutes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Relays {
+    One,
+    Restarting,
+    Two,
+    TwoRestarting,
 }
 
 impl Shape {
@@ -113,6 +128,7 @@ impl Handler for Shop {
         let traffic = match message.payload.as_bytes() {
             b"bad" => Traffic::TargetFails,
             b"invalid" => Traffic::AllCancelled,
+            _ if is_affected && self.traffic == Traffic::RowsDisappear => Traffic::TargetFails,
             _ if is_affected => self.traffic,
             _ => Traffic::Healthy,
         };
@@ -175,8 +191,8 @@ fn start(shop: &Shop, end: &CancellationToken) -> Arc<Recent> {
     recent
 }
 
-/// Returns for each minute whether the topic has a problem of the severity `page`.
-async fn scrapes(shape: Shape, traffic: Traffic, harmless: Harmless) -> Vec<bool> {
+/// Returns for each relay and minute whether the topic has a problem of the severity `page`.
+async fn scrapes((shape, traffic, harmless, relays): Case) -> Vec<Vec<bool>> {
     let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
     let shop = Shop { shape, traffic, onset: Instant::now() + ONSET * STEP, store: store.clone() };
     let mut keys = Vec::new();
@@ -200,22 +216,30 @@ async fn scrapes(shape: Shape, traffic: Traffic, harmless: Harmless) -> Vec<bool
             payload,
             delay,
             ..MemoryMessage::default()
-        });
+        })
     };
     let send = |key, payload| publish(shape.topic(), key, payload, Duration::ZERO);
     let mut end = CancellationToken::new();
-    let mut relay = start(&shop, &end);
-    let mut scrapes = Vec::new();
+    let mut running = vec![start(&shop, &end)];
+    if matches!(relays, Relays::Two | Relays::TwoRestarting) {
+        running.push(start(&shop, &CancellationToken::new()));
+    }
+    let mut scrapes = vec![Vec::new(); running.len()];
+    let mut sent = Vec::new();
+    let mut bad = Vec::new();
+    let bad_step = if harmless == Harmless::FiveBad { ONSET - 3 } else { ONSET };
     for step in 0..STEPS {
         let is_new_minute = step % 6 == 0;
         // Behind a dead letter or a scheduled message, those of an ordered key pile up.
         let has_queue = shape == Shape::Ordered && is_new_minute;
         match harmless {
-            Harmless::OldDeadLetter if step == 0 => send(HEALTHY_KEYS, "invalid"),
+            Harmless::OldDeadLetter if step == 0 => bad.push(send(HEALTHY_KEYS, "invalid")),
             Harmless::Scheduled if step == 0 => {
                 publish(shape.topic(), HEALTHY_KEYS, "1", Duration::from_secs(7 * 86_400));
             }
-            Harmless::OldDeadLetter | Harmless::Scheduled if has_queue => send(HEALTHY_KEYS, "1"),
+            Harmless::OldDeadLetter | Harmless::Scheduled if has_queue => {
+                bad.push(send(HEALTHY_KEYS, "1"))
+            }
             Harmless::PausedTopic if is_new_minute => {
                 OutboxAdmin::pause(&*store, "shop.paused").await.unwrap();
                 publish("shop.paused", 0, "1", Duration::ZERO);
@@ -225,26 +249,35 @@ async fn scrapes(shape: Shape, traffic: Traffic, harmless: Harmless) -> Vec<bool
                 if is_new_minute
                     && (step < 18 || matches!(shape, Shape::Endpoints | Shape::Ordered)) =>
             {
-                (HEALTHY_KEYS..HEALTHY_KEYS + 3).for_each(|key| send(key, "bad"));
+                bad.extend((HEALTHY_KEYS..HEALTHY_KEYS + 3).map(|key| send(key, "bad")));
             }
             Harmless::ManyTopics if step % 18 == 0 => {
-                (0..300)
-                    .for_each(|number| publish(&format!("other{number}"), 0, "1", Duration::ZERO));
+                for number in 0..300 {
+                    publish(&format!("other{number}"), 0, "1", Duration::ZERO);
+                }
             }
-            Harmless::Restarts if step % 31 == 30 => {
-                std::mem::take(&mut end).cancel();
-                relay = start(&shop, &end);
+            Harmless::FiveBad | Harmless::Discarded if step == bad_step => {
+                bad.extend((0..5).map(|number| send(HEALTHY_KEYS + number % 3, "bad")));
             }
+            Harmless::Discarded if step == bad_step + 6 => discard(&store, &bad).await,
             _ => {}
+        }
+        if matches!(relays, Relays::Restarting | Relays::TwoRestarting) && step % 31 == 30 {
+            std::mem::take(&mut end).cancel();
+            running[0] = start(&shop, &end);
+        }
+        if traffic == Traffic::RowsDisappear && is_new_minute {
+            discard(&store, &sent).await;
+            store.erase(&std::mem::take(&mut sent)).await.unwrap();
         }
         let count = match traffic {
             Traffic::BurstFails if step == ONSET + 1 => 24,
             Traffic::BurstFails | Traffic::QuietNight if step >= ONSET => 0,
             _ => 1,
         };
-        (0..count).for_each(|number| send((step as usize + number) % HEALTHY_KEYS, "1"));
+        sent.extend((0..count).map(|number| send((step as usize + number) % HEALTHY_KEYS, "1")));
         sleep(STEP).await;
-        if is_new_minute {
+        for (relay, scrapes) in running.iter().zip(&mut scrapes).filter(|_| is_new_minute) {
             let progress = relay.waits.progress(shape.topic());
             scrapes.push(progress.has_stopped || progress.growing_lag >= Some(30 * STEP));
         }
@@ -252,9 +285,19 @@ async fn scrapes(shape: Shape, traffic: Traffic, harmless: Harmless) -> Vec<bool
     scrapes
 }
 
-/// Returns what is wrong with the alert. It covers three scrapes, and waits four minutes.
-fn check((shape, traffic, harmless): &(Shape, Traffic, Harmless)) -> Option<String> {
-    let scrapes = simulate(scrapes(*shape, *traffic, *harmless));
+async fn discard(store: &MemoryStore, ids: &[MessageId]) {
+    let states = vec![State::Pending, State::Held, State::Processing, State::Dead];
+    store.discard(&Selection::InStates { ids: ids.into(), states }, 1000).await.unwrap();
+}
+
+type Case = (Shape, Traffic, Harmless, Relays);
+
+fn check(case: &Case) -> Option<String> {
+    simulate(scrapes(*case)).iter().find_map(|scrapes| check_alert(case, scrapes))
+}
+
+/// Returns what is wrong with one relay's alert. It covers three scrapes, and waits four minutes.
+fn check_alert(case @ (_, traffic, ..): &Case, scrapes: &[bool]) -> Option<String> {
     let is_active = Vec::from_iter(scrapes.windows(3).map(|window| window.contains(&true)));
     let fires = Vec::from_iter(is_active.windows(5).map(|window| !window.contains(&false)));
     // The windows have shortened the list by six minutes.
@@ -264,7 +307,7 @@ fn check((shape, traffic, harmless): &(Shape, Traffic, Harmless)) -> Option<Stri
         _ => fires[in_time..].iter().all(|fires| *fires) && fires.is_sorted(),
     };
     let shown = String::from_iter(scrapes.iter().map(|pages| if *pages { '#' } else { '.' }));
-    (!is_right).then(|| format!("{shape:?} {traffic:?} {harmless:?}: {shown}"))
+    (!is_right).then(|| format!("{case:?}: {shown}"))
 }
 
 #[test]
@@ -281,12 +324,23 @@ fn every_stop_pages_beside_every_harmless_situation_which_alone_never_does() {
             AllCancelled,
             Crashes,
             TooSlow,
+            RowsDisappear,
         ] {
-            let all = [OldDeadLetter, Scheduled, PausedTopic, ThreeDeparted, ManyTopics, Restarts];
-            pairs.extend(all.map(|harmless| (shape, traffic, harmless)));
+            for harmless in [
+                OldDeadLetter,
+                Scheduled,
+                PausedTopic,
+                ThreeDeparted,
+                ManyTopics,
+                FiveBad,
+                Discarded,
+            ] {
+                let all = [Relays::One, Relays::Restarting, Relays::Two, Relays::TwoRestarting];
+                pairs.extend(all.map(|relays| (shape, traffic, harmless, relays)));
+            }
         }
     }
-    let every = if std::env::var_os("OUTBOXD_ALL_PAIRS").is_some() { 1 } else { 7 };
+    let every = if std::env::var_os("OUTBOXD_ALL_PAIRS").is_some() { 1 } else { 23 };
     let pairs = Vec::from_iter(pairs.into_iter().step_by(every));
 
     let wrong = Vec::from_iter(on_all_cores(&pairs, check).into_iter().flatten());

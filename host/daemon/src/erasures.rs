@@ -131,6 +131,7 @@ impl CachedErrors {
         let remaining = store.statuses(&ids).await?;
         ids.retain(|id| remaining.iter().all(|status| status.id != *id));
         self.recent.forget_failures(&Vec::from_iter(ids.iter().map(MessageId::to_string)));
+        store.forget_failures(&ids).await?;
         erased_in_database
     }
 }

@@ -2,7 +2,8 @@
 //! outside their own rows.
 //!
 //! These are the rows of their keys and replace keys, the last errors of their endpoints, filters
-//! in the audit log, failure causes in the rollups (the charts' counts), and the WAL.
+//! in the audit log, failure causes in the rollups (the charts' counts), the facts that they have
+//! failed, and the WAL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +52,7 @@ pub(super) struct Remnants {
     is_personal: bool,
     keys: BTreeSet<String>,
     endpoints: BTreeSet<String>,
+    erased: BTreeSet<MessageId>,
     /// The messages whose replace keys are erased.
     replaced: Vec<MessageId>,
     audit_log: Vec<Intervention>,
@@ -91,6 +93,7 @@ impl Remnants {
         ids: &[MessageId],
         keys_and_endpoints: &KeysAndEndpoints,
     ) -> Result<(), OutboxError> {
+        self.erased.extend(ids);
         self.endpoints.extend(keys_and_endpoints.endpoints.iter().cloned());
         if self.is_personal {
             self.keys.extend(keys_and_endpoints.keys.iter().cloned());
@@ -156,7 +159,12 @@ impl Remnants {
             ),
             ("the WAL", vec![Remnant::Wal]),
         ];
-        let erase_causes = async { LiveCauses::load(store).await?.erase_others(store).await };
+        let erase_causes = async {
+            let mut failed = store.progress().await?.failed_ids();
+            failed.retain(|id| self.erased.contains(id));
+            store.forget_failures(&failed).await?;
+            LiveCauses::load(store).await?.erase_others(store).await
+        };
         let mut results = vec![("the failure counts", erase_causes.await)];
         for (location, remnants) in kinds {
             results.push((location, erase_all(store, remnants).await));

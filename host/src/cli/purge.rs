@@ -56,6 +56,9 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
             output::line(format!("would delete {count}; nothing was changed"));
             return Ok(());
         }
+        if finished == Finished::Dead {
+            forget_old_dead_letters(store, older_than).await;
+        }
         let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
         // `changes` runs the deletion, and records it in the audit log.
         let done = user::operator()
@@ -71,6 +74,20 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
 /// Returns the range of times that are more than `age` ago, in milliseconds since the epoch.
 fn time_range_before(age: Duration) -> Range<i64> {
     0..now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
+}
+
+/// Keeps dead letters that are about to be purged from counting toward a stop of their topic. A
+/// role may lack the privilege for that, and can still purge.
+async fn forget_old_dead_letters(store: &dyn OutboxAdmin, older_than: Duration) {
+    let old = time_range_before(older_than);
+    let forget = async {
+        let mut failed = store.statuses(&store.progress().await?.failed_ids()).await?;
+        failed.retain(|status| status.dead_at_ms.is_some_and(|at| old.contains(&at)));
+        store.forget_failures(&Vec::from_iter(failed.iter().map(|status| status.id))).await
+    };
+    if let Err(error) = forget.await {
+        tracing::warn!("the purged messages may still count as failing: {error}");
+    }
 }
 
 async fn delete_in_batches(

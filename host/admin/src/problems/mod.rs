@@ -14,7 +14,7 @@ use outboxd_brokers::Brokers;
 use outboxd_core::CopyTopic;
 use outboxd_core::{ENDPOINT_DISABLED_TOPIC, Order, Routing, endpoint_topic};
 use outboxd_plugin::PluginInfo;
-use outboxd_store::Listening;
+use outboxd_store::{Fact, Listening, TopicStats};
 
 pub(crate) use self::of_topics::LATE_MS;
 pub use self::of_topics::{TopicFacts, of_topics};
@@ -114,7 +114,14 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
     // If the whole outbox has stopped, its topics don't page as well.
     let has_stopped = problems.iter().any(|problem| problem.severity == Severity::Page);
     let plugins = admin.handlers.routing();
-    for mut problem in of_topics(&snapshot.topics, |topic| topic_facts(admin, &plugins, topic)) {
+    let mut topics = snapshot.topics.clone();
+    // A topic can have stopped although its failed messages were replaced or deleted.
+    for topic in admin.recent.waits.stopped_topics() {
+        if topics.iter().all(|stats| Fact::topic_name(&stats.topic) != topic) {
+            topics.push(TopicStats { topic, ..TopicStats::default() });
+        }
+    }
+    for mut problem in of_topics(&topics, |topic| topic_facts(admin, &plugins, topic)) {
         if has_stopped && problem.severity == Severity::Page {
             problem.severity = Severity::Ticket;
         }

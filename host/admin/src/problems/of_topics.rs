@@ -35,14 +35,8 @@ pub struct TopicFacts {
 
 /// Lists the problems that follow from the topics' counts.
 pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
-    let is_of_interest = |stats: &&TopicStats| {
-        stats.paused
-            || stats.live() + stats.dead + stats.blocked_keys > 0
-            || stats.oldest_due_ms.is_some()
-    };
-    let mut problems = Vec::from_iter(
-        all.iter().filter(is_of_interest).flat_map(|stats| of_topic(stats, &facts(&stats.topic))),
-    );
+    let mut problems =
+        Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, &facts(&stats.topic))));
     // Discarded messages are dead too. With very many dead messages, their counts are estimates.
     if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
         let message = "So many messages are discarded that the count may miss dead letters.";

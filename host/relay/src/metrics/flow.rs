@@ -1,5 +1,5 @@
-//! Decides whether a topic's messages have stopped, or are getting ever later. Nothing here reads a
-//! clock or the database.
+//! Decides whether a topic's messages are getting ever later. Nothing here reads a clock or the
+//! database.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -7,15 +7,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How often a relay adds its counts to the rollups, from which the others learn of its deliveries.
-pub const SHARE_EVERY: Duration = Duration::from_secs(10);
-/// Fewer messages than this may just be bad ones.
-const MESSAGES_MIN: usize = 5;
-/// Delivery has stopped once it has failed for this long.
-pub(super) const STOPPED_AFTER: Duration = Duration::from_secs(300);
-/// Dead letters alone count only while the latest is younger than this. It is shorter than
-/// [`STOPPED_AFTER`], so that a single burst of them is no stop.
-const DEAD_LETTER_AGE_MAX: Duration = Duration::from_secs(240);
 /// A backlog is tracked from this age. Until then, a bulk insert may still be running.
 pub(super) const TRACKED_FROM: Duration = Duration::from_secs(180);
 /// A backlog is compared with what it was this long ago, or at least [`TREND_WINDOW_MIN`].
@@ -24,83 +15,6 @@ const TREND_WINDOW: Duration = Duration::from_secs(240);
 const TREND_WINDOW_MIN: Duration = Duration::from_secs(30);
 /// The most topics whose last delivery is remembered.
 const TOPICS_MAX: usize = 10_000;
-
-/// A message that has failed, and is waiting or dead.
-#[derive(Clone)]
-pub struct Failed {
-    pub since: Instant,
-    pub died: Option<Instant>,
-    /// Whether enough messages for a stop are held behind it.
-    pub has_queue: bool,
-    /// Set if it is for a customer's endpoint.
-    pub tenant: Option<String>,
-    /// When that endpoint began to fail.
-    pub endpoint_failing_since: Option<Instant>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stop {
-    No,
-    /// It is one if nothing changes.
-    Soon,
-    Yes,
-}
-
-impl Stop {
-    /// Only failures that began after the last delivery count. Earlier ones may be bad messages or
-    /// departed customers, which also fail on a quiet night.
-    pub fn of(failed: &[Failed], last_delivery: Option<Instant>, now: Instant) -> Stop {
-        let counted = failed.iter().filter(|message| message.began_after(last_delivery));
-        let is_widespread = |select: &dyn Fn(&&Failed) -> bool| {
-            let messages = counted.clone().filter(select);
-            let tenants = HashSet::<_>::from_iter(messages.clone().map(|it| &it.tenant));
-            (tenants.len() > 1 || tenants.contains(&None))
-                && (messages.clone().any(|it| it.has_queue) || messages.count() >= MESSAGES_MIN)
-        };
-        let has_new_dead_letter =
-            counted.clone().any(|it| it.died.is_some_and(|at| now < at + DEAD_LETTER_AGE_MAX));
-        if !is_widespread(&|it| has_new_dead_letter || it.died.is_none() || it.has_queue) {
-            Stop::No
-        } else if is_widespread(&|it| it.since + STOPPED_AFTER <= now) {
-            Stop::Yes
-        } else {
-            Stop::Soon
-        }
-    }
-}
-
-impl Failed {
-    pub fn began_after(&self, delivery: Option<Instant>) -> bool {
-        Some(self.endpoint_failing_since.map_or(self.since, |at| at.min(self.since))) > delivery
-    }
-}
-
-/// Returns the topics that have stopped, or soon will. A plugin's topics also count together, since
-/// each may have few messages.
-pub(super) fn stopped_topics(
-    failed: &HashMap<String, Vec<Failed>>,
-    last_deliveries: &HashMap<Arc<str>, Instant>,
-    plugin_of: impl Fn(&str) -> Option<Arc<str>>,
-    now: Instant,
-) -> Vec<(String, Stop)> {
-    let mut plugins = HashMap::<_, (Vec<Failed>, Option<Instant>)>::new();
-    for (topic, messages) in failed {
-        plugins.entry(plugin_of(topic)).or_default().0.extend_from_slice(messages);
-    }
-    for (topic, at) in last_deliveries {
-        plugins.entry(plugin_of(topic)).and_modify(|(_, last)| *last = Some(*at).max(*last));
-    }
-    let plugins: HashMap<_, _> = (plugins.into_iter())
-        .map(|(plugin, (failed, last))| (plugin, (Stop::of(&failed, last, now), last)))
-        .collect();
-    let stops = failed.iter().filter_map(|(topic, messages)| {
-        let (of_plugin, last) = *plugins.get(&Some(plugin_of(topic)?))?;
-        let own = Stop::of(messages, last_deliveries.get(&**topic).copied(), now);
-        let shares = messages.iter().any(|message| message.began_after(last));
-        Some((topic.clone(), if shares { own.max(of_plugin) } else { own }))
-    });
-    stops.filter(|(_, stop)| *stop != Stop::No).collect()
-}
 
 /// A topic's backlog in one count of the outbox.
 #[derive(Clone, Copy)]
@@ -115,8 +29,9 @@ pub struct Backlog {
 
 #[derive(Default)]
 pub struct Flow {
-    /// From this relay's results, and from the rollups.
-    pub(super) last_deliveries: HashMap<Arc<str>, Instant>,
+    /// From this relay's results.
+    last_deliveries: HashMap<Arc<str>, Instant>,
+    /// See `stops.rs`.
     pub(super) stopped: HashSet<String>,
     /// Each late topic's recent counts, the oldest first.
     backlogs: HashMap<String, VecDeque<Backlog>>,
@@ -171,7 +86,7 @@ impl Flow {
 mod tests {
     use super::*;
 
-    /// `tests/sim/pages.rs` has the cases with exact counts, and the stops.
+    /// `tests/sim/pages.rs` has the cases with exact counts.
     #[test]
     fn an_estimated_backlog_grows_if_nothing_is_delivered_or_it_is_a_tenth_larger() {
         let grows = |delivers: bool, waiting: u64| {
@@ -181,7 +96,7 @@ mod tests {
                 if delivers {
                     flow.delivered(&"a".into(), at);
                 }
-                let backlog = Backlog { at, waiting, is_estimate: true, lag: STOPPED_AFTER };
+                let backlog = Backlog { at, waiting, is_estimate: true, lag: TREND_WINDOW };
                 flow.observe(vec![("a".into(), backlog)]);
             }
             flow.growing_lag("a").is_some()

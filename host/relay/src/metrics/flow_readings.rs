@@ -1,4 +1,4 @@
-//! Reads from the database what `flow.rs` decides on, so that every relay gives the same answer.
+//! Reads from the database what `flow.rs` and `stops.rs` decide on.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -7,15 +7,16 @@ use std::time::Duration;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::{CopyTopic, Order};
 use outboxd_store::delivery::DeliveryStore;
-use outboxd_store::{EndpointState, OutboxAdmin, OutboxError, Period, TopicStats};
+use outboxd_store::{EndpointState, Event, Fact, OutboxAdmin, OutboxError, Progress, TopicStats};
 use tokio::time::Instant;
 
-use super::flow::{
-    Backlog, Failed, SHARE_EVERY, STOPPED_AFTER, Stop, TRACKED_FROM, stopped_topics,
-};
+use super::flow::{Backlog, TRACKED_FROM};
+use super::stops::{Customer, Failure, LastDeliveries, STOPPED_AFTER, sample, stopped_topics};
 use super::waits::LatestWaits;
 
 const READ_EVERY: Duration = Duration::from_secs(15);
+/// Old facts are deleted at least this often.
+const FORGET_EVERY: Duration = Duration::from_secs(3600);
 
 pub(super) struct FlowReader {
     pub store: Arc<dyn OutboxAdmin>,
@@ -25,20 +26,7 @@ pub(super) struct FlowReader {
     pub next_read: Instant,
     /// Whether the answers can change although nothing happens in the outbox.
     pub needs_rereading: bool,
-    /// The topics that had only old dead letters, with their number.
-    pub quiet: HashMap<String, u64>,
-}
-
-/// Converts the database's milliseconds since the epoch.
-#[derive(Clone, Copy)]
-struct Clock(i64, Instant);
-
-impl Clock {
-    fn at(self, ms: i64) -> Instant {
-        let Clock(now_ms, now) = self;
-        let age = Duration::from_millis(now_ms.saturating_sub(ms).max(0).unsigned_abs());
-        now.checked_sub(age).unwrap_or(now)
-    }
+    pub next_forget: Instant,
 }
 
 impl FlowReader {
@@ -50,9 +38,9 @@ impl FlowReader {
         }
         self.next_read = Instant::now() + READ_EVERY;
         let is_estimate = TopicStats::are_estimated(topics);
-        let topics = Vec::from_iter(topics.iter().filter(|stats| !stats.paused));
+
         let mut backlogs = Vec::new();
-        for stats in topics.iter().filter(|stats| stats.live() > 0) {
+        for stats in topics.iter().filter(|stats| !stats.paused && stats.live() > 0) {
             let backlog = Backlog {
                 at: Instant::now(),
                 waiting: stats.live().saturating_sub(stats.scheduled),
@@ -63,7 +51,7 @@ impl FlowReader {
         }
         self.needs_rereading = backlogs.iter().any(|(_, backlog)| !backlog.lag.is_zero());
         self.waits.flow().observe(backlogs);
-        self.read_stops(&topics).await
+        self.read_stops(topics).await
     }
 
     /// Returns the age of the oldest message that waits for nothing but its turn.
@@ -91,82 +79,78 @@ impl FlowReader {
         Ok(held.get(skipped).map_or(due, |held| due.max(*held)))
     }
 
-    async fn read_stops(&mut self, topics: &[&TopicStats]) -> Result<(), OutboxError> {
-        let mut failed = HashMap::new();
-        let mut clock = None;
-        let was_quiet = std::mem::take(&mut self.quiet);
-        for stats in topics.iter().filter(|stats| stats.last_error.is_some()) {
-            let topic = &stats.topic;
-            if self.waits.flow().has_delivered_within(topic, STOPPED_AFTER, Instant::now()) {
-                self.needs_rereading = true;
-                continue;
-            }
-            let is_unchanged = stats.live() == 0 && was_quiet.get(topic) == Some(&stats.dead);
-            let messages =
-                if is_unchanged { Vec::new() } else { self.read_failed(topic, &mut clock).await? };
-            if messages.is_empty() {
-                self.quiet.insert(topic.clone(), stats.dead);
-            } else {
-                failed.insert(topic.clone(), messages);
-            }
+    async fn read_stops(&mut self, topics: &[TopicStats]) -> Result<(), OutboxError> {
+        let progress = self.store.progress().await?;
+        let mut deliveries = LastDeliveries::new();
+        for Fact { topic, age, .. } in
+            progress.facts.iter().filter(|it| it.event == Event::Delivered)
+        {
+            let last = deliveries.entry(topic.clone()).or_insert(*age);
+            *last = (*age).min(*last);
         }
-        let plugin_of = |topic: &str| self.handlers.route(topic).map(|route| route.plugin);
-        let decide = || {
-            if failed.is_empty() {
-                return Vec::new();
-            }
-            let last_deliveries = self.waits.flow().last_deliveries.clone();
-            stopped_topics(&failed, &last_deliveries, plugin_of, Instant::now())
+        let sample = sample(self.read_failures(&progress).await?, &deliveries);
+        let paused = topics.iter().filter(|stats| stats.paused);
+        let paused = HashSet::<_>::from_iter(paused.map(|stats| Fact::topic_name(&stats.topic)));
+        let plugin_of = |topic: &str| {
+            self.handlers.route(topic).filter(|_| !paused.contains(topic)).map(|route| route.plugin)
         };
-        // The rollups are large, and another relay's deliveries can only rule a stop out.
-        let mut stops = decide();
-        for period in Period::ALL {
-            let Some(clock) = clock.filter(|_| !stops.is_empty()) else { break };
-            // Without the rollups, this relay's own deliveries decide.
-            let rollups = self.store.tallies(period).await.unwrap_or_default();
-            for (slot, rollup) in rollups.rows.into_iter().filter(|(_, it)| it.delivered > 0) {
-                let earliest = clock.at(slot * period.slot_ms() - SHARE_EVERY.as_millis() as i64);
-                self.waits.flow().delivered(&rollup.topic.into(), earliest);
-            }
-            stops = decide();
+        let stopped = stopped_topics(&sample, &deliveries, plugin_of);
+        self.needs_rereading |=
+            !stopped.is_empty() || sample.iter().any(|it| it.failing_for < STOPPED_AFTER);
+        self.waits.flow().stopped = stopped;
+
+        let kept = HashSet::<_>::from_iter(sample.iter().map(|failure| failure.id));
+        let mut others = progress.failed_ids();
+        others.retain(|id| !kept.contains(id));
+        if !others.is_empty() || Instant::now() >= self.next_forget {
+            self.next_forget = Instant::now() + FORGET_EVERY;
+            self.store.forget_failures(&others).await?;
         }
-        self.needs_rereading |= !stops.is_empty();
-        let stopped = stops.into_iter().filter(|(_, stop)| *stop == Stop::Yes);
-        self.waits.flow().stopped = HashSet::from_iter(stopped.map(|(topic, _)| topic));
         Ok(())
     }
 
-    async fn read_failed(
-        &self,
-        topic: &str,
-        latest_clock: &mut Option<Clock>,
-    ) -> Result<Vec<Failed>, OutboxError> {
-        let messages = self.store.failed_messages(topic).await?;
-        let Some(first) = messages.first() else { return Ok(Vec::new()) };
-        let clock = *latest_clock.insert(Clock(first.now_ms, Instant::now()));
-        let has_endpoints = CopyTopic::is_for_endpoints(topic);
-        let mut endpoints = HashMap::new();
-        if has_endpoints {
-            let ids = BTreeSet::from_iter(messages.iter().filter_map(|it| it.key.clone()));
-            let targets = self.store.endpoint_targets(&Vec::from_iter(ids)).await?;
-            let all = targets.into_iter().map(|target| target.endpoint);
-            // An operator who disables or deletes an endpoint makes its messages dead letters.
-            let counted = all
-                .filter(|it| it.state == EndpointState::Enabled || it.failing_since_ms.is_some());
-            endpoints.extend(counted.map(|endpoint| (Some(endpoint.id.clone()), endpoint)));
+    /// Returns the stored failures, without the messages that an operator has discarded. That
+    /// includes those of an endpoint that an operator has disabled or deleted.
+    async fn read_failures(&self, progress: &Progress) -> Result<Vec<Failure>, OutboxError> {
+        let ids = progress.failed_ids();
+        if ids.is_empty() {
+            return Ok(Vec::new());
         }
-        let counted =
-            messages.iter().filter(|it| !has_endpoints || endpoints.contains_key(&it.key));
-        Ok(Vec::from_iter(counted.map(|message| {
-            let endpoint = endpoints.get(&message.key);
-            Failed {
-                since: clock.at(message.failing_since_ms),
-                died: message.dead_at_ms.map(|ms| clock.at(ms)),
-                has_queue: message.has_queue,
-                tenant: endpoint.map(|endpoint| endpoint.tenant.clone()),
-                endpoint_failing_since: endpoint
-                    .and_then(|it| Some(clock.at(it.failing_since_ms?))),
-            }
-        })))
+        let rows = self.store.failed_messages(&ids).await?;
+        let rows = HashMap::<_, _>::from_iter(rows.into_iter().map(|row| (row.id, row)));
+        let endpoint_ids = progress.facts.iter().filter_map(|fact| match &fact.event {
+            Event::Failed { endpoint, .. } => endpoint.clone(),
+            Event::Delivered => None,
+        });
+        let endpoint_ids = Vec::from_iter(BTreeSet::from_iter(endpoint_ids));
+        let mut endpoints = HashMap::new();
+        if !endpoint_ids.is_empty() {
+            let targets = self.store.endpoint_targets(&endpoint_ids).await?;
+            endpoints.extend(targets.into_iter().map(|it| (it.endpoint.id.clone(), it.endpoint)));
+        }
+        let customer = |id: &String| {
+            let endpoint = endpoints.get(id)?;
+            let failing_ms = endpoint.failing_since_ms.map(|since| progress.now_ms - since);
+            (endpoint.state == EndpointState::Enabled || failing_ms.is_some()).then(|| Customer {
+                tenant: endpoint.tenant.clone(),
+                failing_for: Duration::from_millis(failing_ms.unwrap_or(0).max(0).unsigned_abs()),
+            })
+        };
+        let failure = |fact: &Fact| {
+            let Event::Failed { id, endpoint } = &fact.event else { return None };
+            let row = rows.get(id);
+            let customer = match endpoint {
+                Some(endpoint) => Some(customer(endpoint)?),
+                None => None,
+            };
+            row.is_none_or(|row| !row.is_discarded).then(|| Failure {
+                id: *id,
+                topic: fact.topic.clone(),
+                failing_for: fact.age,
+                has_queue: row.is_some_and(|row| row.has_queue),
+                customer,
+            })
+        };
+        Ok(progress.facts.iter().filter_map(failure).collect())
     }
 }

@@ -8,7 +8,7 @@
 //! an outbox is idle, it isn't polled here. A *holder* is whatever holds the oldest snapshot in the
 //! database, which is unrelated to the type [`Snapshot`].
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ pub async fn count_until(
         waits: waits.clone(),
         next_read: Instant::now(),
         needs_rereading: false,
-        quiet: HashMap::new(),
+        next_forget: Instant::now(),
     };
     let mut flow_outage = cadence.outage("counts", "reading whether delivery has stopped");
     let mut poller = Poller {

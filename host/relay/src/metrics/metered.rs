@@ -14,7 +14,8 @@ use outboxd_core::{
 use outboxd_store::delivery::{
     Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{ClaimTerms, Due, OutboxError, SleeperPage};
+use outboxd_store::{ClaimTerms, Due, Event, OutboxError, SleeperPage};
+use tokio::time::Instant;
 
 use super::fleet::FleetMetrics;
 use super::labels::{OutboxLabels, TopicLabels};
@@ -109,11 +110,13 @@ impl Metered {
             // A call that was held back has sent nothing, so it has not failed.
             if !settlement.carryover.held_back {
                 self.record_if_failed(settlement, &totals.label, now);
+                self.note_if_failing(settlement);
             }
         }
         for (topic, totals) in topics {
             if totals.delivery_times.is_some() {
-                self.recent.waits.flow().delivered(topic, tokio::time::Instant::now());
+                self.recent.waits.flow().delivered(topic, Instant::now());
+                self.recent.tallying.note_event(topic, Event::Delivered, Instant::now());
             }
             if totals.routed > 0 {
                 self.recent.routed(topic, totals.routed);
@@ -152,6 +155,28 @@ impl Metered {
                 self.labels(topic, Some(("cause", cause.as_str())))
             )
             .increment(1);
+        }
+    }
+
+    /// Notes when a message began to fail, unless this relay has delivered in its topic since.
+    fn note_if_failing(&self, settlement: &Settlement) {
+        let Settlement { id, topic, transition, record, wait, endpoint, .. } = settlement;
+        if transition.cause().is_none_or(|(reason, _)| reason == Reason::Interrupted) {
+            return;
+        }
+        // `failing_ms` leaves out how long the earlier attempts took.
+        let earlier_attempts = record.attempt.0.saturating_sub(1);
+        let failing_for = match wait {
+            Some(wait) => Duration::from_millis(wait.failing_ms) + record.took * earlier_attempts,
+            None if earlier_attempts == 0 => Duration::ZERO,
+            // A dead letter was noted when it began to fail.
+            None => return,
+        };
+        let now = Instant::now();
+        let has_delivered = self.recent.waits.flow().has_delivered_within(topic, failing_for, now);
+        if let Some(began) = now.checked_sub(failing_for).filter(|_| !has_delivered) {
+            let failed = Event::Failed { id: *id, endpoint: endpoint.clone() };
+            self.recent.tallying.note_event(topic, failed, began);
         }
     }
 

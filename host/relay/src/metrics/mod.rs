@@ -18,6 +18,8 @@ mod metered;
 mod recent;
 mod rollups;
 mod stop_reasons;
+mod stops;
+mod unshared_facts;
 mod waits;
 mod writes;
 
@@ -27,13 +29,13 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use tokio_util::sync::CancellationToken;
 
 pub use fleet::{Figures, FleetMetrics};
-pub use flow::SHARE_EVERY;
+
 pub use gauges::{Gauges, Snapshot, count_until, export_database_up, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
 pub use limits::export_limits_until;
 pub use metered::Metered;
 pub use recent::{Failure, Recent};
-pub use rollups::Tallying;
+pub use rollups::{SHARE_EVERY, Tallying};
 pub use waits::LatestWaits;
 pub use waits::TopicProgress;
 pub use writes::Writes;

@@ -15,13 +15,16 @@ use arc_swap::ArcSwap;
 use outboxd_base::outage::Outage;
 use outboxd_base::times::now_ms;
 use outboxd_core::TOPIC_LABELS_MAX;
-use outboxd_store::{OutboxAdmin, OutboxError, Period, Tallies, Tally, TallySheet};
+use outboxd_store::{Event, OutboxAdmin, OutboxError, Period, Tallies, Tally, TallySheet};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::flow::SHARE_EVERY;
 use super::gauges::Snapshot;
+use super::unshared_facts::UnsharedFacts;
 use crate::maintenance::Cadence;
+
+/// How often a relay writes its counts, and the facts from which all relays learn of a stop.
+pub const SHARE_EVERY: Duration = Duration::from_secs(10);
 
 /// Shorter waits of a topic's oldest due message are not recorded, since they would only add noise
 /// to the chart.
@@ -42,6 +45,7 @@ const TOPIC_BYTES_MAX: usize = 255;
 #[derive(Default)]
 pub struct Tallying {
     unwritten: Mutex<Unwritten>,
+    facts: Mutex<UnsharedFacts>,
     /// Held while counts are written.
     writing: tokio::sync::Mutex<()>,
     /// This relay's own rollups in memory, which the admin UI shows while the table is unavailable.
@@ -81,7 +85,13 @@ impl Tallying {
         sums.entry(tally.cause.clone()).and_modify(|sum| sum.add(&tally)).or_insert(tally);
     }
 
-    /// Writes the unwritten counts. A failed write is not retried, since it may have been applied.
+    /// Notes a delivery or a failure, to be written with the counts.
+    pub(super) fn note_event(&self, topic: &str, event: Event, at: Instant) {
+        self.facts.lock().note(topic, event, at);
+    }
+
+    /// Writes the unwritten counts. They are not written again after a failure, since the write
+    /// may have been applied.
     ///
     /// It first waits for a write in flight, so that all earlier counts are in the table when it
     /// returns. Erasing a message relies on that, because a cause may quote the message.
@@ -96,11 +106,17 @@ impl Tallying {
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
         let tallies: Vec<Tally> =
             unwritten.topics.into_values().flat_map(BTreeMap::into_values).collect();
-        if tallies.is_empty() {
+        let unshared = std::mem::take(&mut *self.facts.lock());
+        let facts = unshared.to_facts();
+        if tallies.is_empty() && facts.is_empty() {
             return None;
         }
         self.own.lock().add(now_ms(), &tallies);
-        Some(self.query(store.add_tallies(&tallies)).await)
+        let written = self.query(store.add_tallies(&tallies, &facts)).await;
+        if written.is_err() {
+            self.facts.lock().restore(unshared);
+        }
+        Some(written)
     }
 
     /// Periodically writes the counts, and how long each topic's oldest due message has waited. It
@@ -118,9 +134,9 @@ impl Tallying {
             cadence.reports.add_on_demand("rollups"),
             "writing the counts for the charts",
         );
-        // Each round writes everything, so the next one can wait until the outbox is active again.
-        let waits_for_activity = true;
-        while cadence.next(SHARE_EVERY, waits_for_activity).await {
+        // Once everything is written, the next round can wait until the outbox is active again.
+        let mut is_done = true;
+        while cadence.next(SHARE_EVERY, is_done).await {
             for stats in &snapshot.load_full().topics {
                 if let Some(waited_ms) = stats.oldest_due_ms.and_then(|ms| i64::try_from(ms).ok())
                     && waited_ms >= WAIT_MS_MIN
@@ -128,7 +144,9 @@ impl Tallying {
                     self.note(Tally { topic: stats.topic.clone(), waited_ms, ..Tally::default() });
                 }
             }
-            if let Some(written) = self.try_share(store).await {
+            let written = self.try_share(store).await;
+            is_done = !matches!(written, Some(Err(_)));
+            if let Some(written) = written {
                 outage.track(&written);
             }
         }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use metrics::{Label, gauge};
 use outboxd_core::CopyTopic;
-use outboxd_store::{EndpointCounts, OutboxAdmin, OutboxError, TopicStats, TopicWaits};
+use outboxd_store::{EndpointCounts, Fact, OutboxAdmin, OutboxError, TopicStats, TopicWaits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::flow::{Flow, STOPPED_AFTER};
+use super::flow::Flow;
+use super::stops::STOPPED_AFTER;
 
 /// An endpoint counts as newly failing for this long. Some customers' endpoints are always broken,
 /// so only new failures can show a common cause.
@@ -48,10 +49,15 @@ impl LatestWaits {
         TopicProgress {
             failing_for: has_failed.then_some(ages.failed),
             held_for: ages.held,
-            has_stopped: flow.stopped.contains(topic)
+            has_stopped: flow.stopped.contains(Fact::topic_name(topic))
                 && !flow.has_delivered_within(topic, STOPPED_AFTER, Instant::now()),
             growing_lag: flow.growing_lag(topic),
         }
+    }
+
+    /// Returns the topics that have stopped, even if none of their messages is left.
+    pub fn stopped_topics(&self) -> Vec<String> {
+        self.flow().stopped.iter().cloned().collect()
     }
 
     /// Returns up to ten customers whose endpoints fail, the latest first.

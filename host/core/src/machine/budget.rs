@@ -91,7 +91,8 @@ pub struct MemoryBudget {
     /// first, and has room for one with the default limits unless the machine is very small.
     pub reserve: u64,
 
-    /// What stays free for the relay's own work. The compiler is stopped if less is left.
+    /// What stays free for the relay's own work and code, which the kernel would otherwise keep
+    /// evicting and reading again. The compiler is stopped if less is left.
     pub margin: u64,
 }
 

@@ -81,9 +81,9 @@ pub enum EndCause {
 /// calls hold no more than the margin, so it isn't what fills the memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The relay's oldest call, once nothing else could help it. It leaves a quarter of the margin.
+    /// The relay's oldest call, once nothing else could help it. It leaves the margin.
     LastResort,
-    /// A small plugin's oldest call, which leaves the margin.
+    /// A small plugin's oldest call, which does the same.
     OldestOfSmallPlugin,
     /// A plugin's oldest call, or any call of a small plugin. It leaves half of the reserve.
     Preferred,
@@ -305,8 +305,7 @@ impl Ledger {
         let call = &self.calls[&id];
         let bytes = request.bytes + call.room_for_copy(request);
         let floor = match rank {
-            Rank::LastResort => margin / 4,
-            Rank::OldestOfSmallPlugin => margin,
+            Rank::LastResort | Rank::OldestOfSmallPlugin => margin,
             Rank::Preferred => reserve / 2,
             Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => reserve / 2,
             Rank::Ordinary => reserve,

@@ -185,7 +185,7 @@ fn a_lone_call_gets_nearly_everything_at_once_and_then_fails() {
         }
     };
 
-    assert_eq!(steps * MIB, 128 * MIB - BASE - UPLOAD_MAX - 2 * MIB);
+    assert_eq!(steps * MIB, 128 * MIB - BASE - UPLOAD_MAX - 8 * MIB);
     assert!(matches!(refusal, Decision::End(EndCause::TooLarge { .. })), "{refusal:?}");
 }
 

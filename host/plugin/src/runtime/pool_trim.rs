@@ -48,8 +48,14 @@ pub(super) fn start(engine: &Engine, calls: usize) -> io::Result<TrimThread> {
                 Err(RecvTimeoutError::Timeout) => Vec::new(),
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            let steps = if pending.is_empty() { 1 } else { STEPS };
+
             let Some(engine) = engine.upgrade() else { return };
+            let pool = engine.pooling_allocator_metrics();
+            let steps = match pool.is_some_and(|pool| pool.unused_memory_bytes_resident() > 0) {
+                _ if pending.is_empty() => 1,
+                true => STEPS,
+                false => 0,
+            };
             if let Err(error) = (0..steps).try_for_each(|_| trimmer.step(&engine)) {
                 debug!("cannot free the memory of unused plugin instances: {error:#}");
             }

@@ -2,6 +2,7 @@
 //! the partition leaders that the client uses.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -10,6 +11,9 @@ use serde::Deserialize;
 pub(super) struct Statistics {
     brokers: HashMap<String, Broker>,
     topics: HashMap<String, Topic>,
+    /// The leaders of all topics.
+    #[serde(skip)]
+    all_leaders: OnceLock<BTreeSet<i32>>,
 }
 
 #[derive(Deserialize)]
@@ -45,12 +49,14 @@ impl Statistics {
         partitions.map(|(number, partition)| (*number, partition.leader))
     }
 
-    /// Returns the brokers to which a topic's records go. A topic that the client hasn't used yet
-    /// may be on any broker that it uses.
-    pub(super) fn brokers_of(&self, topic: &str) -> BTreeSet<i32> {
+    /// Returns the brokers to which a topic's records go. It is `None` if those are all that the
+    /// client uses, which is assumed for a topic that it doesn't know yet.
+    pub(super) fn brokers_of(&self, topic: &str) -> Option<BTreeSet<i32>> {
         let leaders = |topic| self.leaders(topic).map(|(_, leader)| leader).filter(|id| *id >= 0);
-        let own = BTreeSet::from_iter(leaders(topic));
-        if own.is_empty() { self.topics.keys().flat_map(|it| leaders(it)).collect() } else { own }
+        let all = self
+            .all_leaders
+            .get_or_init(|| self.topics.keys().flat_map(|it| leaders(it)).collect());
+        Some(BTreeSet::from_iter(leaders(topic))).filter(|own| !own.is_empty() && own != all)
     }
 }
 
@@ -73,12 +79,15 @@ mod tests {
     fn the_leaders_are_those_of_one_topic() {
         let json = r#"{"brokers": {}, "topics": {
             "a": {"partitions": {"0": {"leader": 2}, "-1": {"leader": -1}}},
-            "b": {"partitions": {"0": {"leader": 3}}}
+            "b": {"partitions": {"0": {"leader": 3}}},
+            "c": {"partitions": {"0": {"leader": 3}, "1": {"leader": 2}}}
         }}"#;
         let statistics: Statistics = serde_json::from_str(json).unwrap();
 
         assert_eq!(Vec::from_iter(statistics.leaders("b")), [(0, 3)]);
-        assert_eq!(statistics.brokers_of("a"), [2].into());
-        assert_eq!(statistics.brokers_of("new"), [2, 3].into());
+        assert_eq!(
+            ["a", "c", "new"].map(|topic| statistics.brokers_of(topic)),
+            [Some([2].into()), None, None]
+        );
     }
 }

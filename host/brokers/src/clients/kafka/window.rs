@@ -82,11 +82,11 @@ impl Throttle {
 const WINDOWS_MAX: usize = 1000;
 
 #[derive(Default)]
-pub(super) struct Windows(Mutex<HashMap<BTreeSet<i32>, Arc<Window>>>);
+pub(super) struct Windows(Mutex<HashMap<Option<BTreeSet<i32>>, Arc<Window>>>);
 
 impl Windows {
-    /// Returns the window of the topics on these brokers.
-    pub(super) fn of(&self, brokers: BTreeSet<i32>) -> Arc<Window> {
+    /// Returns the window of the topics on these brokers, or on all.
+    pub(super) fn of(&self, brokers: Option<BTreeSet<i32>>) -> Arc<Window> {
         let mut windows = self.0.lock();
         if windows.len() >= WINDOWS_MAX {
             windows.retain(|_, window| Arc::strong_count(window) > 1);
@@ -286,10 +286,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_full_window_delays_only_the_topics_on_the_same_brokers() {
         let windows = Windows::default();
-        let slow = windows.of([1].into());
+        let slow = windows.of(Some([1].into()));
         let _in_flight = fill(&slow, 10_000, None);
 
-        let fitting = [1, 2].map(|broker| fill(&windows.of([broker].into()), 10_000, None).len());
+        let fitting =
+            [1, 2].map(|broker| fill(&windows.of(Some([broker].into())), 10_000, None).len());
 
         assert_eq!(fitting, [0, 6]);
     }

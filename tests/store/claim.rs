@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use outboxd_core::{Attempt, Payload};
+use outboxd_core::{Attempt, Claim, Lane, OnDead, Order, Payload, State};
 use outboxd_fakes::Shortcuts as _;
 use outboxd_store::DueTopic;
 
@@ -18,6 +18,7 @@ on_every_store! {
     a_claimed_message_is_not_claimed_again_while_its_lease_lasts
     an_expired_lease_is_counted_and_replaced
     a_payload_above_the_limit_is_not_loaded
+    a_claim_takes_only_one_message_with_large_headers_and_all_others
     a_message_past_its_expiry_is_marked
     a_paused_topic_is_neither_due_nor_claimed
     due_topics_come_oldest_first_with_their_wait
@@ -114,6 +115,52 @@ async fn a_payload_above_the_limit_is_not_loaded(store: TestStore) {
         payloads,
         [Payload::TooLarge { bytes: 17 }, Payload::Bytes(b"1234567890123456".to_vec())]
     );
+}
+
+async fn a_claim_takes_only_one_message_with_large_headers_and_all_others(store: TestStore) {
+    let large = "a".repeat(1 << 20);
+    for order in [Order::None, Order::ByKey { on_dead: OnDead::Block }] {
+        for topic in ["a", "b"] {
+            let with_large = |key| draft(topic).key(key).headers(&[("large", &large)]);
+            store.publish(vec![with_large("1"), with_large("2"), draft(topic).key("3")]).await;
+        }
+        let lanes = ["a", "b"].map(|topic| Lane::new(topic, 3, order));
+
+        let mut with_large = Vec::new();
+        let mut others = Vec::new();
+        for _ in 0..4 {
+            let claims = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+            let is_whole = |claim: &&Claim| claim.message.header("large") == Some(&large);
+            with_large.push(claims.iter().filter(is_whole).count());
+            others.push(claims.iter().filter(|claim| claim.message.headers.is_empty()).count());
+        }
+
+        // With keys, a claim may run two statements.
+        let most = if order == Order::None { 1 } else { 2 };
+        assert!(with_large.iter().all(|count| *count <= most), "{order:?}: {with_large:?}");
+        assert_eq!((with_large.iter().sum::<usize>(), others[0]), (4, 2), "{order:?}");
+    }
+}
+
+#[tokio::test]
+async fn sqlite_leaves_a_row_alone_that_is_too_large_for_the_memory() {
+    for order in [Order::None, Order::ByKey { on_dead: OnDead::Block }] {
+        let store = TestStore::sqlite().await;
+        let store = store.reconnect(|options| options.memory_max = Some(4000)).await;
+        let huge = |key| draft(TOPIC).key(key).payload("1".repeat(1001));
+        let published = store.publish(vec![huge("a"), draft(TOPIC).key("b"), huge("b")]).await;
+
+        assert_eq!(ids(&store.claim_by_key(3, order).await), [published[1]]);
+        let again = [Lane::new(TOPIC, 3, order)];
+        let again = store.outbox.claim_oldest(&again, LEASE, LAPSES_MAX).await.unwrap();
+        assert!(again.claims.is_empty() && !again.more);
+        for id in [published[0], published[2]] {
+            assert_eq!(store.state_of(id).await, State::Pending);
+        }
+
+        let larger = store.reconnect(|options| options.memory_max = None).await;
+        assert_eq!(ids(&larger.claim_by_key(1, order).await), [published[0]]);
+    }
 }
 
 pub async fn a_message_past_its_expiry_is_marked(store: TestStore) {

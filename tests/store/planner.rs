@@ -53,6 +53,8 @@ pub fn fill_template(text: &str, database: &str, schema: &str) -> String {
         "table_literal" => Some(format!("'{schema}.outbox'")),
         "control" | "keys" => Some(format!("{schema}.outbox_{slot}")),
         "headers_bytes_max" => Some(outboxd_core::HEADERS_BYTES_MAX.to_string()),
+        "large_headers_bytes" => Some(outboxd_core::LARGE_HEADERS_BYTES.to_string()),
+        "row_bytes_max" => Some(i64::MAX.to_string()),
         "now" => Some("cast(unixepoch('now', 'subsec') * 1000 as integer)".into()),
         "published_key" => Some("m.key".into()),
         // Stands in for the store's condition, which no index serves either.

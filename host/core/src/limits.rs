@@ -21,5 +21,9 @@ pub const PAYLOAD_BYTES_MAX_DEFAULT: u64 = 1 << 20;
 /// claim. Bytes of JSON.
 pub const HEADERS_BYTES_MAX: u64 = 4 << 20;
 
+/// A claim takes only one message whose headers are larger than this, because the memory for a
+/// claim is estimated from `payload_max` alone. Bytes, as the database measures them.
+pub const LARGE_HEADERS_BYTES: u64 = 256 << 10;
+
 /// The number of topics that get a metric label of their own. The others share the label `other`.
 pub const TOPIC_LABELS_MAX: usize = 200;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::binary;
+use crate::{LARGE_HEADERS_BYTES, binary};
 
 /// A message's UUID. It is the same in every attempt and is never reused, so receivers can use it
 /// as an idempotency key.
@@ -45,9 +45,18 @@ impl Message {
 
     /// Returns the size of the payload, the key and the headers together.
     pub fn bytes(&self) -> usize {
-        let headers: usize =
-            self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        self.payload.as_bytes().len() + self.key.as_ref().map_or(0, String::len) + headers
+        let key = self.key.as_ref().map_or(0, String::len);
+        self.payload.as_bytes().len() + key + self.headers_bytes()
+    }
+
+    /// Returns whether its claim may have left out other messages. See [`LARGE_HEADERS_BYTES`].
+    pub fn has_large_headers(&self) -> bool {
+        self.payload == Payload::HEADERS_TOO_LARGE
+            || self.headers_bytes() as u64 > LARGE_HEADERS_BYTES
+    }
+
+    fn headers_bytes(&self) -> usize {
+        self.headers.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
     /// Turns the payload from its stored form into the bytes that were published, and applies

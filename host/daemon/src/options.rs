@@ -46,6 +46,7 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         // Only `migrate --adopt` takes over a table that the application created.
         adopts: false,
         payload_max: config.payload_max,
+        memory_max: platform::machine().memory,
         on_delivered: match config.retention.delivered {
             Some(Duration::ZERO) => OnDelivered::Delete,
             _ => OnDelivered::Keep,

@@ -43,6 +43,9 @@ pub struct StoreOptions {
     pub adopts: bool,
     /// The largest payload that is loaded. Bytes. Default 1 MiB.
     pub payload_max: u64,
+    /// The process's memory limit, which decides the largest row that SQLite may load. Bytes.
+    /// Default: none.
+    pub memory_max: Option<u64>,
     /// Default [`OnDelivered::Keep`].
     pub on_delivered: OnDelivered,
     /// Default [`Notify::Listen`].
@@ -149,6 +152,7 @@ impl Default for StoreOptions {
             shard: None,
             adopts: true,
             payload_max: PAYLOAD_BYTES_MAX_DEFAULT,
+            memory_max: None,
             on_delivered: OnDelivered::Keep,
             notify: Notify::Listen,
             pooler: Pooler::None,

@@ -73,32 +73,32 @@ impl RowId for String {
 from_row! {
     /// A row that a claim on SQLite or MySQL returns.
     pub(crate) struct ClaimRow {
-        id: Text,
-        topic: Text,
-        key: Option<Text>,
+        pub(crate) id: Text,
+        pub(crate) topic: Text,
+        pub(crate) key: Option<Text>,
         /// `None` if it is too large.
-        payload: Option<Vec<u8>>,
-        payload_bytes: i64,
+        pub(crate) payload: Option<Vec<u8>>,
+        pub(crate) payload_bytes: i64,
         /// `None` if they are too large.
-        headers: Option<Text>,
-        created_at_ms: i64,
-        lease_id: String,
-        attempts: i64,
-        lapses: i64,
+        pub(crate) headers: Option<Text>,
+        pub(crate) created_at_ms: i64,
+        pub(crate) lease_id: String,
+        pub(crate) attempts: i64,
+        pub(crate) lapses: i64,
         /// Whether the previous lease expired.
-        lapsed: bool,
+        pub(crate) lapsed: bool,
         /// Whether the message itself has expired.
-        expired: bool,
+        pub(crate) expired: bool,
         /// Whether the row records no earlier call of a plugin.
-        is_first: bool,
+        pub(crate) is_first: bool,
         /// The last entry of the history, as JSON.
-        last_entry: Option<Text>,
-        expires_at_ms: Option<i64>,
-        now_ms: i64,
+        pub(crate) last_entry: Option<Text>,
+        pub(crate) expires_at_ms: Option<i64>,
+        pub(crate) now_ms: i64,
         /// Only claim_by_key.sql returns it.
-        key_failures: i64 = 0,
+        pub(crate) key_failures: i64 = 0,
         /// Whether a later message of its key waits. Only topics with per-key limits have it.
-        blocks_key: bool = false,
+        pub(crate) blocks_key: bool = false,
     }
 }
 

@@ -4,7 +4,7 @@
 //! outbox table. The others are SQL fragments that several statements share.
 
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
-use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
+use outboxd_core::{HEADERS_BYTES_MAX, LARGE_HEADERS_BYTES, TableName, backquoted, quoted};
 
 use crate::cancellations::IS_CANCELLATION;
 use crate::retries::NOT_CALLED_REASONS;
@@ -117,7 +117,7 @@ impl Names {
         fragments!(names, "postgres/sql/fragments":
             summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
             pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
-            snapshot_age blocks_key first_held_back held_back_ms);
+            snapshot_age blocks_key first_held_back held_back_ms has_large_headers);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
         // A message waits to be replayed if it was delivered before, and its attempts start over.
@@ -218,7 +218,8 @@ impl Names {
         fragments!(names, "sqlite/sql/fragments":
             unfinished_messages failing_since summary_columns endpoint_columns not_cancelled
             next_history set_lease claimed_columns topics_of_copies lease_horizon blocks_key
-            first_held_back held_back_ms);
+            first_held_back held_back_ms fits_in_memory);
+        names.set("row_bytes_max", i64::MAX.to_string());
         fragments!(names, "database/sql/fragments": history_if_few);
         Ok(names)
     }
@@ -258,6 +259,7 @@ impl Names {
             format!("(m.state = 'pending' and m.attempts = 0 and m.last_error = {held_back})"),
         );
         names.set("headers_bytes_max", HEADERS_BYTES_MAX.to_string());
+        names.set("large_headers_bytes", LARGE_HEADERS_BYTES.to_string());
         names.set("reserved_headers", RESERVED_HEADERS.map(literal).join(", "));
         names
     }

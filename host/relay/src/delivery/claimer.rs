@@ -228,10 +228,11 @@ impl ClaimProgress {
             // error.
             Err(_) => Claimed::default(),
         };
+        let may_have_left_some = claims.iter().any(|(claim, _)| claim.message.has_large_headers());
         for Lane { topic, slots, order, .. } in lanes {
             let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
             // A search for first attempts skips retries, so it can't tell that nothing is due.
-            if found < slots as usize && terms.pick != Pick::FirstAttempts {
+            if found < slots as usize && terms.pick != Pick::FirstAttempts && !may_have_left_some {
                 self.drained.insert(topic.clone());
                 if order == Order::None || searched_topics.contains(&topic) {
                     self.outcome.exhausted_topics.insert(topic.clone());

@@ -11,10 +11,10 @@ use outboxd_core::{Lane, MessageId};
 use tracing::warn;
 use uuid::Uuid;
 
-use super::MySql;
-use super::key_slots::{Promoted, arrange_lanes, due_with_keys, from_position, has_slot};
-use super::literal::{fill, list};
+use super::key_slots::{Promoted, arrange_lanes, due_with_keys, from_position, has_slot, unhex};
+use super::literal::{Sql, fill, list};
 use super::session::{Session, server_error};
+use super::{MySql, Statements};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, split_by_key_limits};
 use crate::delivery::Successors;
 use crate::error::mysql_error;
@@ -106,7 +106,7 @@ pub(super) async fn claim_successors(
     let claim = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
     let terms = LeaseTerms { lease_id: successors.lease_id.0, claim, payload_max };
     let sql = session.sql;
-    let columns = fill!(sql.claimed_columns, terms.lease_id, payload_max);
+    let columns = terms.columns(sql, LargeHeaders::Omitted);
     let lock_promoted = |lane: &Lane| {
         let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
         Some(fill!(
@@ -125,7 +125,9 @@ pub(super) async fn claim_successors(
     locks.into_iter().for_each(|lock| session.queue(lock));
     let rows: Vec<ClaimRow> = session.send().await?;
     let claims = Vec::from_iter(
-        rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()),
+        rows.into_iter()
+            .filter(|row| row.is_first_attempt() && row.headers.is_some())
+            .filter_map(|row| row.read().ok()),
     );
     terms.lease(session, &claims);
     Ok(finish_claims(claims, &successors.lanes, payload_max))
@@ -139,7 +141,17 @@ struct LeaseTerms {
     payload_max: u64,
 }
 
+#[derive(PartialEq)]
+enum LargeHeaders {
+    Omitted,
+    Read,
+}
+
 impl LeaseTerms {
+    fn columns(self, sql: &Statements, headers: LargeHeaders) -> Sql {
+        fill!(sql.claimed_columns, self.lease_id, self.payload_max, headers == LargeHeaders::Read)
+    }
+
     /// Locks the messages that may start.
     async fn lock(
         self,
@@ -149,7 +161,7 @@ impl LeaseTerms {
     ) -> sqlx::Result<Vec<ClaimedMessage>> {
         let sql = session.sql;
         let (plain, by_key) = split_by_key_limits(lanes);
-        let columns = fill!(sql.claimed_columns, self.lease_id, self.payload_max);
+        let columns = self.columns(sql, LargeHeaders::Omitted);
         let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
         // In a lane with per-key limits, first find the messages that have one of their key's
@@ -194,6 +206,14 @@ impl LeaseTerms {
             ));
         }
         rows.extend(session.send().await?);
+        // Of the messages with large headers, keep only the first, and read its headers now.
+        let large = Vec::from_iter(rows.extract_if(.., |row| row.headers.is_none()));
+        if let Some(first) = large.into_iter().next() {
+            let columns = self.columns(sql, LargeHeaders::Read);
+            let read = fill!(sql.read_claimed, columns, unhex(&first.id.0));
+            let complete: Option<ClaimRow> = session.rows(read).await?.pop();
+            rows.push(ClaimRow { headers: complete.and_then(|row| row.headers), ..first });
+        }
         let undecodable = |error: OutboxError| sqlx::Error::Decode(error.to_string().into());
         rows.into_iter().map(|row| row.read().map_err(undecodable)).collect()
     }

@@ -46,7 +46,7 @@ pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key claimed_columns lease is_from_position window_start renew
+    "sql/delivery": claim claim_by_key claimed_columns read_claimed lease is_from_position window_start renew
         lock_leased settle set_settle_time settle_delete quarantine_unclaimable
         dead_letter_invalid_topic delayed_messages lock_delayed make_delayed_due;
     "sql/polling": due_topics due_topic_from_position batched_poll latest_seqs;

@@ -35,6 +35,10 @@ const ROW_BUFFER_SIZE: usize = 1024;
 /// Otherwise it would keep the largest size that it ever had.
 const WAL_SIZE_LIMIT: &str = "8388608";
 
+/// A row is updated only if the process may use this many times its size. SQLite holds two copies
+/// of it, and the relay needs the rest.
+const MEMORY_PER_ROW_BYTE: u64 = 4;
+
 /// An outbox in an SQLite file, with three connections.
 ///
 /// One connection does all writes. SQLite has one writer at a time anyway, and this way our own
@@ -102,10 +106,12 @@ impl Sqlite {
         // The shared poll notices writes by itself, so its members don't watch the WAL.
         let watches_wal = options.notify == Notify::Listen && member.is_none();
         let watch = watches_wal.then(|| WalWatch::new(path, signal.clone()));
+        let mut names = Names::sqlite(&options.table).map_err(OutboxError::broken)?;
+        if let Some(memory) = options.memory_max {
+            names.set("row_bytes_max", (memory / MEMORY_PER_ROW_BYTE).to_string());
+        }
         Ok(Sqlite {
-            sql: Arc::new(Statements::new(
-                &Names::sqlite(&options.table).map_err(OutboxError::broken)?,
-            )),
+            sql: Arc::new(Statements::new(&names)),
             writes: connections_for(Class::Settle),
             file: DatabaseFile::new(path),
             reads: connections_for(Class::Claim),

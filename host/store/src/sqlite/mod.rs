@@ -27,7 +27,7 @@ pub(crate) use shared::{Files, Shared};
 crate::statement::statements! {
     "sql/delivery": claim claim_by_key claim_successors window_start renew release still_leased
         settle settle_delete settle_delete_slotless dead_letter_invalid_topic delayed_messages
-        make_delayed_due;
+        make_delayed_due too_large_for_memory;
     "sql/polling": due_topics;
     "sql/keys": add_keys delete_keys read_key_slots write_key_slots held_first_attempts
         hold_messages unhold_messages unhold_topic delete_unused_keys;

@@ -145,8 +145,11 @@ impl DeliveryStore for Sqlite {
         self.long_lease
             .announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await })
             .await?;
-        Ok(cancellations::hold_replacements(self, claim(self, lanes, terms).await?, terms.lease)
-            .await)
+        let claimed = claim(self, lanes, terms).await?;
+        if claimed.claims.is_empty() {
+            self.log_too_large_for_memory(lanes).await?;
+        }
+        Ok(cancellations::hold_replacements(self, claimed, terms.lease).await)
     }
 
     async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
@@ -326,6 +329,25 @@ impl ClaimOperations for Sqlite {
 }
 
 impl Sqlite {
+    /// Logs a message that stays pending because even dead-lettering it would exhaust the memory.
+    async fn log_too_large_for_memory(&self, lanes: &[Lane]) -> Result<(), OutboxError> {
+        for lane in lanes {
+            let query = sqlx::query_as(AssertSqlSafe(self.sql.too_large_for_memory.clone()))
+                .bind(lane.topic.to_string());
+            let found: Option<(String, i64)> =
+                self.read(move |connection| Box::pin(query.fetch_optional(connection))).await?;
+            if let Some((id, bytes)) = found {
+                self.refusals.log(
+                    &format!("message {id} stays pending"),
+                    &format_args!(
+                        "its {bytes} bytes are too large for this relay's memory; delete its row, or give the relay more memory"
+                    ),
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
     /// claim would let the other messages' leases expire.
     fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<ClaimedMessage> {

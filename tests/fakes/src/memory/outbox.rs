@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position, Previous};
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, Lane, Lease, LeaseId,
-    LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, LARGE_HEADERS_BYTES, Lane,
+    Lease, LeaseId, LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
 };
 
 use super::keys::KeyName;
@@ -245,12 +245,16 @@ impl ClaimOperations for MemoryStore {
         let mut table = self.table();
         let now = table.now();
         let mut claims = Vec::new();
+        let mut has_large = false;
         for lane in lanes {
             let claimable =
                 table.rows.iter().filter(|(id, row)| table.may_claim(**id, row, lane, terms, now));
             let mut due = Vec::from_iter(claimable.map(|(id, row)| (row.available_at, *id)));
             due.sort_unstable();
             for (_, id) in due.into_iter().take(lane.slots as usize) {
+                if table.rows[&id].has_large_headers() && std::mem::replace(&mut has_large, true) {
+                    continue;
+                }
                 let lease_id = table.next_lease();
                 claims.extend(self.lease(&mut table, Lease { id, lease_id }, lane, terms.lease));
             }
@@ -285,6 +289,13 @@ impl ClaimOperations for MemoryStore {
 
     fn state(&self) -> &ClaimState {
         &self.claim_state
+    }
+}
+
+impl Row {
+    fn has_large_headers(&self) -> bool {
+        let bytes: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        bytes as u64 > LARGE_HEADERS_BYTES
     }
 }
 
@@ -375,7 +386,8 @@ impl MemoryStore {
         let claim_head = |name: &KeyName| {
             let lane = successors.lane(&name.0)?;
             let id = table.keys.get(name)?.head?;
-            if !table.may_claim(id, table.rows.get(&id)?, lane, terms, table.now()) {
+            let row = table.rows.get(&id)?;
+            if row.has_large_headers() || !table.may_claim(id, row, lane, terms, table.now()) {
                 return None;
             }
             self.lease(

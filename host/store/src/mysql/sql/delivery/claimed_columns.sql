@@ -1,6 +1,7 @@
 -- The columns that a claim returns for message m, with the values that lease.sql will write.
 --   ?1 lease ID
 --   ?2 maximum payload size
+--   ?3 whether to read large headers
 -- A binary payload is stored encoded, in at most twice its size.
 hex(m.id) as id,
 m.topic,
@@ -10,7 +11,7 @@ case
     when instr(m.headers, 'outboxd-content-type') > 0 and (length(m.payload) - 12) div 2 <= ?2 then m.payload
 end as payload,
 length(m.payload) as payload_bytes,
-case when length(m.headers) <= greatest(?2, {headers_bytes_max}) then m.headers end as headers,
+case when length(m.headers) <= if(?3, greatest(?2, {headers_bytes_max}), {large_headers_bytes}) then m.headers end as headers,
 coalesce(timestampdiff(microsecond, '1970-01-01', m.created_at) div 1000, 0) as created_at_ms,
 hex(?1) as lease_id,
 least(m.attempts, 2147483646) + 1 as attempts,

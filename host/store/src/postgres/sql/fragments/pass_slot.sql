@@ -38,6 +38,7 @@ next as materialized (
             and coalesce(o.lapses, 0) = 0
             and {is_first_attempt}
             and (select c.paused_at from {control} as c where c.topic = o.topic collate "default" and c.key = '') is null
+            and not {has_large_headers}
             and {not_cancelled}
         ) is true as is_claimed
     from only {table} as o

@@ -9,12 +9,9 @@
 --   ?7 consecutive failures that open a key's circuit breaker
 --   ?8 whether to take only first attempts
 -- While a key's circuit breaker is open, only its head is claimed, as a probe.
-with clock (now) as materialized (select {now})
-update {table} as m
-{set_lease},
-    lease_id = lower(hex(randomblob(16)))
-where m.id in (
-    select due.value
+with clock (now) as materialized (select {now}),
+chosen (id, is_large) as materialized (
+    select due.value, (select octet_length(o.headers) > {large_headers_bytes} from {table} as o where o.id = due.value)
     from json_each(?1) as lane,
         json_each((
             select json_group_array(head.id)
@@ -29,6 +26,7 @@ where m.id in (
                         and o.available_at <= (select now from clock)
                         and o.lapses + (o.state = 'processing') <= ?5
                         and (not ?8 or {is_first_attempt})
+                        and {fits_in_memory}
                         and {not_cancelled}
                     order by o.available_at, o.id
                     limit ?6
@@ -55,6 +53,14 @@ where m.id in (
         and not exists (
             select 1 from {control} as c where c.topic = lane.value ->> 'topic' and c.key = '' and c.paused_at is not null
         )
+)
+update {table} as m
+{set_lease},
+    lease_id = lower(hex(randomblob(16)))
+where m.id in (
+    select id from chosen where not is_large
+    union all
+    select * from (select id from chosen where is_large limit 1)
 )
 returning
     {claimed_columns},

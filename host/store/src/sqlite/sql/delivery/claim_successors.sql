@@ -18,6 +18,8 @@ where m.rowid in (
         and +o.state = 'pending'
         and o.available_at <= (select now from clock)
         and o.lapses = 0
+        and octet_length(o.headers) <= {large_headers_bytes}
+        and {fits_in_memory}
         and {is_first_attempt}
         and not exists (select 1 from {control} as c where c.topic = o.topic and c.key = '' and c.paused_at is not null)
         and {not_cancelled}

@@ -5,3 +5,4 @@ set state = 'held',
     lapses = min(m.lapses, 2147483646) + (m.state = 'processing'),
     lease_id = null
 where m.id in (select value from json_each(?1))
+    and {fits_in_memory}

@@ -20,6 +20,7 @@ due (lane, place, id) as materialized (
                     and o.state in ('pending', 'processing')
                     and (o.available_at, o.id) >= (lane.value ->> 'due_ms', lane.value ->> 'id')
                     and o.available_at <= (select now from clock)
+                    and {fits_in_memory}
                     and (not ?7 or {is_first_attempt})
                 order by o.available_at, o.id
                 limit ?2

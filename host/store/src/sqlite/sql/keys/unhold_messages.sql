@@ -4,3 +4,4 @@ update {table} as m
 set state = 'pending', available_at = max(m.available_at, {now})
 where m.id in (select value from json_each(?1))
     and m.state = 'held'
+    and {fits_in_memory}

@@ -24,3 +24,37 @@ end
 $outboxd_body$;
 
 drop function if exists {require_endpoints}();
+
+-- The conditions of the row's check and of the two triggers. PostgreSQL parses a stored condition
+-- again for each statement, and a function's body only once per session. The end of
+-- repeatable_publish.sql makes the table use them.
+create or replace function {is_valid}(topic text, state text, attempts bigint, lapses bigint, headers jsonb, history jsonb) returns boolean
+language plpgsql
+immutable
+as $outboxd_body$
+begin
+    return topic <> ''
+        and state = any ('{pending,processing,held,delivered,dead}')
+        and attempts >= 0
+        and lapses >= 0
+        and jsonb_typeof(headers) = 'object'
+        and jsonb_typeof(history) = 'array';
+end
+$outboxd_body$;
+
+-- The sequence is an argument, because a producer may be unable to look up names in this schema.
+create or replace function {should_wake}(available_at timestamptz, asleep regclass) returns boolean
+language plpgsql
+as $outboxd_body$
+begin
+    return available_at <= statement_timestamp() and pg_sequence_last_value(asleep) > date_part('epoch', clock_timestamp()) * 1000;
+end
+$outboxd_body$;
+
+create or replace function {is_first}() returns boolean
+language plpgsql
+as $outboxd_body$
+begin
+    return current_setting('outboxd.published_first_at', true) <> '';
+end
+$outboxd_body$;

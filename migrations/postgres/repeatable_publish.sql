@@ -217,3 +217,38 @@ begin
     return null;
 end
 $outboxd_body$;
+
+-- Every role that writes a message calls these, whatever the default privileges are.
+grant execute on function {is_valid}, {should_wake}, {is_first} to public;
+
+-- Replaces the conditions of 0001_outbox.sql with the functions of 0009_one_schema.sql, which mean the same and cost less.
+-- The change waits for every open producer, and all others wait behind it, so it gives up quickly. The next migration tries again.
+do $outboxd_body$
+declare
+    before text := current_setting('lock_timeout');
+begin
+    if not {conditions_are_functions} then
+        perform set_config('lock_timeout', '100ms', true);
+        alter table {table}
+            drop constraint if exists outboxd_row,
+            add constraint outboxd_row check ({is_valid}(topic::text, state::text, attempts::bigint, lapses::bigint, headers, history)) not valid;
+        drop trigger if exists outboxd_wake on {table};
+        create constraint trigger outboxd_wake
+        after insert on {table}
+        deferrable initially deferred
+        for each row
+        when ({should_wake}(new.available_at, {asleep_literal}::regclass))
+        execute function {wake}();
+        drop trigger if exists outboxd_alone on {table};
+        create constraint trigger outboxd_alone
+        after insert on {table}
+        deferrable initially deferred
+        for each row
+        when ({is_first}())
+        execute function {alone}();
+        perform set_config('lock_timeout', before, true);
+    end if;
+exception when lock_not_available or insufficient_privilege then
+    null;
+end
+$outboxd_body$;

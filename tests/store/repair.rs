@@ -64,6 +64,11 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
             ("alter table outbox_endpoints drop constraint outbox_endpoints_pkey", "primary key of outbox_endpoints"),
             ("drop function outbox_new_id cascade", "function outbox_new_id"),
             ("drop function outbox_alone cascade", "trigger outboxd_alone"),
+            ("drop function outbox_is_valid, outbox_should_wake cascade", "function outbox_is_valid"),
+            (
+                "revoke all on function outbox_is_first from public; grant insert on outbox to pg_monitor",
+                "pg_monitor may not execute function",
+            ),
             ("alter table outbox disable trigger user", "trigger outboxd_alone is disabled"),
             ("alter table outbox drop constraint outbox_pkey", "has no primary key (id)"),
             ("alter table outbox drop constraint outboxd_row", "constraint outboxd_row"),

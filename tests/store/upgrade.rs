@@ -210,3 +210,48 @@ async fn the_upgrade_makes_the_sequence_of_idle_relays_logged() {
     let logged = "select from pg_class where relname = 'outbox_asleep' and relpersistence = 'p'";
     assert_eq!(store.execute(logged).await.unwrap(), 1);
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn the_cheaper_check_waits_for_no_producer_and_needs_no_new_grant() {
+    let store = TestStore::postgres().await;
+    let as_in_version_8 =
+        "drop function outbox_is_valid, outbox_should_wake, outbox_is_first cascade;
+        alter table outbox add constraint outboxd_row check (topic <> '');
+        alter default privileges revoke execute on functions from public;
+        create role only_inserts; grant usage on schema shop to only_inserts;
+        grant insert on outbox to only_inserts";
+    store.execute(as_in_version_8).await.unwrap();
+    set_version(&store, 8).await;
+    let insert = |values: &str| {
+        format!(
+            "insert into shop.outbox (topic, payload, state, attempts, lapses, headers, history) values ({values})"
+        )
+    };
+    let valid = insert("'a', '1', 'pending', 0, 0, '{}', '[]'");
+    let swapped =
+        "select 'row' from pg_constraint where pg_get_constraintdef(oid) ~ 'outbox_is_valid'";
+    let mut slow = store.postgres_connection().await;
+    let mut slow = slow.begin().await.unwrap();
+    sqlx::query(sqlx::AssertSqlSafe(valid.clone())).execute(&mut *slow).await.unwrap();
+
+    upgrade(&store.options).await;
+    assert_eq!(count(&store, swapped).await, 0);
+    slow.commit().await.unwrap();
+    upgrade(&store.options).await;
+
+    assert_eq!(count(&store, swapped).await, 1);
+    assert_upgraded(&store).await;
+    store.execute(&format!("set local role only_inserts; {valid}")).await.unwrap();
+    for invalid in [
+        "'', '1', 'pending', 0, 0, '{}', '[]'",
+        "'a', '1', 'sent', 0, 0, '{}', '[]'",
+        "'a', '1', 'pending', -1, 0, '{}', '[]'",
+        "'a', '1', 'pending', 0, -1, '{}', '[]'",
+        "'a', '1', 'pending', 0, 0, '[]', '[]'",
+        "'a', '1', 'pending', 0, 0, '{}', '{}'",
+    ] {
+        let error = store.execute(&insert(invalid)).await.unwrap_err().to_string();
+        assert!(error.contains("outboxd_row"), "{invalid}: {error}");
+    }
+}

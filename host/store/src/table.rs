@@ -16,7 +16,7 @@ use outboxd_core::failure::HELD_BACK;
 /// The tables and routines. Each word is both a slot and the suffix of the object's name, so
 /// `{keys}` becomes `outbox_keys`. Not every database has all of them.
 const OBJECTS: &str = "control keys interventions tallies schedules limits replacements versions sleepers seq asleep readable \
-    new_id wake alone require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
+    new_id wake alone is_valid should_wake is_first require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
 
@@ -117,7 +117,8 @@ impl Names {
         fragments!(names, "postgres/sql/fragments":
             summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
             pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
-            snapshot_age blocks_key first_held_back held_back_ms has_large_headers);
+            snapshot_age blocks_key first_held_back held_back_ms has_large_headers
+            conditions_are_functions);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
         // A message waits to be replayed if it was delivered before, and its attempts start over.

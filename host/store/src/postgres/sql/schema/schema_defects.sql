@@ -17,6 +17,16 @@ left join pg_roles as r on r.oid = acl.grantee
 -- A sequence has no list of privileges only if its grants were never made.
 where s.relacl is null or not has_sequence_privilege(r.oid, s.oid, 'usage, update, ' || needed.privilege)
 union all
+select distinct
+    format('%s may not execute function %s, which writing a message needs', coalesce(r.rolname, 'public'), p.oid::regproc),
+    format('grant execute on function %s to public', p.oid::regproc)
+from own as o
+join pg_class as m on m.oid = o.messages
+cross join lateral aclexplode(m.relacl) as acl
+join pg_proc as p on p.oid in (to_regproc({is_valid_literal}), to_regproc({should_wake_literal}), to_regproc({is_first_literal}))
+left join pg_roles as r on r.oid = acl.grantee
+where acl.privilege_type in ('INSERT', 'UPDATE') and not has_function_privilege(acl.grantee, p.oid, 'execute')
+union all
 select format('trigger %s is disabled', t.tgname), format('alter table %s enable trigger %I', o.messages, t.tgname)
 from own as o
 join pg_trigger as t on t.tgrelid = o.messages and t.tgname in ('outboxd_wake', 'outboxd_alone') and t.tgenabled = 'D'

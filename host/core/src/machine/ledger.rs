@@ -77,14 +77,12 @@ pub enum EndCause {
     MadeRoom,
 }
 
-/// How much of the reserve a call may use. The first rank goes first. A plugin is *small* if its
+/// How much of the reserve a call may use. A plugin is *small* if its
 /// calls hold no more than the margin, so it isn't what fills the memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The relay's oldest call, once nothing else could help it. It leaves the margin.
-    LastResort,
-    /// A small plugin's oldest call, which does the same.
-    OldestOfSmallPlugin,
+    /// The oldest call of the relay, or of a small plugin. It leaves the margin.
+    First,
     /// A plugin's oldest call, or any call of a small plugin. It leaves half of the reserve.
     Preferred,
     /// It leaves the reserve, and stays within the budget.
@@ -93,7 +91,6 @@ enum Rank {
 
 enum Remedy {
     End(CallId),
-    LastResort,
     GiveUp,
 }
 
@@ -129,7 +126,6 @@ struct Call {
     upload_left: u64,
     /// The bytes and the time of a grant that it may not have written to yet.
     unwritten: Option<(u64, Instant)>,
-    is_last_resort: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -212,10 +208,6 @@ impl Ledger {
                 self.ending = Some(victim);
                 Decision::Wait
             }
-            Some(Remedy::LastResort) => {
-                self.calls.entry(id).and_modify(|call| call.is_last_resort = true);
-                self.ask(id, request, now)
-            }
             Some(Remedy::GiveUp) if needs > self.budget.calls => {
                 Decision::End(EndCause::TooLarge { needs })
             }
@@ -284,6 +276,10 @@ impl Ledger {
         }
     }
 
+    fn oldest(&self) -> Option<CallId> {
+        self.calls.keys().next().copied()
+    }
+
     /// Returns the rank of a call that would hold `needs` bytes.
     fn rank(&self, id: CallId, needs: u64) -> Rank {
         let call = &self.calls[&id];
@@ -292,8 +288,8 @@ impl Ledger {
         let is_oldest = others.clone().next().is_none_or(|(other, _)| id < *other);
         let is_small = others.map(|(_, it)| it.held).sum::<u64>() + needs <= self.budget.margin;
         match (is_oldest, is_small) {
-            _ if call.is_last_resort => Rank::LastResort,
-            (true, true) => Rank::OldestOfSmallPlugin,
+            _ if self.oldest() == Some(id) => Rank::First,
+            (true, true) => Rank::First,
             (true, false) | (false, true) => Rank::Preferred,
             (false, false) => Rank::Ordinary,
         }
@@ -305,14 +301,15 @@ impl Ledger {
         let call = &self.calls[&id];
         let bytes = request.bytes + call.room_for_copy(request);
         let floor = match rank {
-            Rank::LastResort | Rank::OldestOfSmallPlugin => margin,
+            Rank::First => margin,
             Rank::Preferred => reserve / 2,
             Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => reserve / 2,
             Rank::Ordinary => reserve,
         };
-        let new_bytes = match (request.purpose, rank) {
+        let new_bytes = match request.purpose {
+            Purpose::Start => bytes - request.bytes,
             // A call is not refused for memory that it may never use.
-            (Purpose::Start, _) | (Purpose::Instance, Rank::LastResort) => bytes - request.bytes,
+            Purpose::Instance if self.oldest() == Some(id) => 0,
             _ => bytes,
         };
         let beyond_budget = (self.held + bytes).saturating_sub(calls);
@@ -324,7 +321,7 @@ impl Ledger {
     /// flight. If such calls started, a steady stream would take whatever becomes free.
     fn oldest_waits_before(&self, id: CallId) -> bool {
         let plugin = self.calls[&id].plugin;
-        self.calls.keys().next().is_some_and(|oldest| self.waiting.contains_key(oldest))
+        self.oldest().is_some_and(|oldest| self.waiting.contains_key(&oldest))
             && self.calls.range(..id).any(|(_, older)| older.plugin == plugin)
     }
 
@@ -334,7 +331,7 @@ impl Ledger {
         if self.ending.is_some() {
             return None;
         }
-        let oldest = self.calls.keys().next().copied();
+        let oldest = self.oldest();
         // The relay's oldest call outranks all others, or it might never finish.
         let goes_later = |(other, waiter): &(&CallId, &Waiter)| {
             Some(**other) != oldest && (oldest == Some(id) || (waiter.rank, **other) > (rank, id))
@@ -353,7 +350,7 @@ impl Ledger {
         match victim {
             Some((victim, waiter)) if !waiter.has_effects => Some(Remedy::End(*victim)),
             _ if oldest != Some(id) || !all_wait => None,
-            _ if rank != Rank::LastResort => Some(Remedy::LastResort),
+
             Some((victim, _)) => Some(Remedy::End(*victim)),
             None => Some(Remedy::GiveUp),
         }

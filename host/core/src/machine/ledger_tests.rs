@@ -206,22 +206,22 @@ fn calls_make_room_one_at_a_time_and_those_with_effects_only_if_all_wait() {
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
     assert_eq!(relay.grow(without, 50), Decision::Wait);
 
-    assert_eq!(relay.grow(oldest, 80), Decision::Wait);
-    assert_eq!(relay.grow(oldest, 80), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 110), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 110), Decision::Wait);
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
     assert_eq!(relay.grow(without, 50), MADE_ROOM);
     relay.close(without);
-    assert_eq!(relay.grow(oldest, 80), Decision::Granted);
+    assert_eq!(relay.grow(oldest, 110), Decision::Granted);
 
-    assert_eq!(relay.grow(oldest, 70), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 35), Decision::Wait);
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
     assert_eq!(relay.grow_with(running, 50, true), Decision::Wait);
-    assert_eq!(relay.grow(oldest, 70), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 35), Decision::Wait);
     assert_eq!(relay.grow_with(running, 50, true), Decision::Wait);
     assert_eq!(relay.grow(empty, 20), Decision::Wait);
     assert_eq!(relay.grow_with(with_effects, 50, true), MADE_ROOM);
     relay.close(with_effects);
-    assert_eq!(relay.grow(oldest, 70), Decision::Granted);
+    assert_eq!(relay.grow(oldest, 35), Decision::Granted);
 }
 
 #[test]

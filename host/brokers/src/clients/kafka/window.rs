@@ -6,11 +6,11 @@
 //! be stored twice, once more by its retry.
 //!
 //! To prevent that, the window of a throttled client holds only as many bytes as Kafka has recently
-//! accepted in a round trip and a quarter of a second. Each request also waits for the throttle
+//! accepted in a round trip and a fraction of a second. Each request also waits for the throttle
 //! time of the one before it. So once that time is long, only one record is in flight.
 //!
 //! Until Kafka throttles, the window holds several round trips of the latest throughput. It
-//! therefore doubles with each round trip to a distant cluster, and about four times a second for a
+//! therefore doubles with each round trip to a distant cluster, and a few times a second for a
 //! near one. It must not grow faster there: Kafka accepts ten seconds of a quota at once, and then
 //! hardly reads for as long. A window that had doubled up to that burst would time out.
 //!
@@ -26,12 +26,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
-const BYTES_MIN: usize = 64 << 10;
+/// Each request in flight can add a second of throttle time, so few of them fit into a timeout.
+const BYTES_MIN: usize = 32 << 10;
 const BYTES_MAX: usize = 1 << 30;
 /// Kafka measures a quota over about this time.
 const QUOTA_PERIOD: Duration = Duration::from_secs(10);
 /// The window holds the recent throughput of this much time, in addition to a round trip.
-const WINDOW_DURATION: Duration = Duration::from_millis(250);
+const WINDOW_DURATION: Duration = Duration::from_millis(150);
 /// Without throttling, it holds the latest throughput of this many round trips.
 const ROUND_TRIPS: u32 = 4;
 /// It never holds more than this time, so that records don't time out on a slow network.
@@ -280,7 +281,7 @@ mod tests {
 
         tokio::time::sleep(QUOTA_PERIOD).await;
 
-        assert_eq!(fill(&window, 10_000, short).len(), 6);
+        assert_eq!(fill(&window, 10_000, short).len(), 3);
     }
 
     #[tokio::test(start_paused = true)]
@@ -292,7 +293,7 @@ mod tests {
         let fitting =
             [1, 2].map(|broker| fill(&windows.of(Some([broker].into())), 10_000, None).len());
 
-        assert_eq!(fitting, [0, 6]);
+        assert_eq!(fitting, [0, 3]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -301,23 +302,23 @@ mod tests {
         let _stuck = fill(&window, 10_000, None);
 
         assert!(window.acquire(10_000, WAIT_MAX, || None).await.is_some());
-        assert_eq!(fill(&window, 10_000, None).len(), 7);
+        assert_eq!(fill(&window, 10_000, None).len(), 3);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_window_holds_a_quarter_second_of_throughput_and_always_one_record() {
+    async fn the_window_holds_a_moment_of_throughput_and_always_one_record() {
         let window = Window::new();
         let fitting = |bytes| fill(&window, bytes, None).len();
-        assert_eq!([fitting(10_000), fitting(900_000)], [6, 1]);
+        assert_eq!([fitting(10_000), fitting(900_000)], [3, 1]);
 
         for _ in 0..600 {
             tokio::time::sleep(Duration::from_millis(100)).await;
             window.record_acknowledged(101_000, Duration::from_millis(2), None);
         }
-        assert_eq!(fitting(10_000), 25);
+        assert_eq!(fitting(10_000), 15);
 
         tokio::time::sleep(10 * QUOTA_PERIOD).await;
-        assert_eq!(fitting(10_000), 6);
+        assert_eq!(fitting(10_000), 3);
     }
 
     /// Sends as many records as fit, and acknowledges them after a round trip. Returns their bytes.
@@ -326,7 +327,7 @@ mod tests {
         round_trip: Duration,
         throttle: Option<Throttle>,
     ) -> usize {
-        const BYTES: usize = 16 << 10;
+        const BYTES: usize = 8 << 10;
         let count = fill(window, BYTES, throttle).len();
         tokio::time::sleep(round_trip).await;
         window.record_acknowledged(count * BYTES, round_trip, throttle);

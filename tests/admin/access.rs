@@ -10,7 +10,7 @@ use outboxd_fakes::MemoryStore;
 use outboxd_store::TopicStats;
 use tower::ServiceExt as _;
 
-use crate::router::{TestResponse, admin, send};
+use crate::router::{TestResponse, admin, send, with_nonce};
 
 /// "ada:s3cret" and "bob:look".
 const ADA: &str = "Basic YWRhOnMzY3JldA==";
@@ -86,7 +86,8 @@ async fn a_form_behind_a_plain_http_proxy_needs_the_csrf_token_of_its_page() {
     let admin = with_tokens();
     let page = get(&admin, ADA, "/").await.text;
     let (_, token) = page.split_once(r#"name="csrf" value=""#).expect("a CSRF token");
-    let form = format!("csrf={}&topic=orders", token.split('"').next().expect("its end"));
+    let form =
+        with_nonce(&format!("csrf={}&topic=orders", token.split('"').next().expect("its end")));
     let pause = async |login, body| {
         post(&admin, "/do/topics/pause", [login, "http://outbox.example", FORM], body).await
     };

@@ -46,7 +46,7 @@ async fn a_form_acts_on_the_chosen_messages_and_redirects_back() {
     let answer = submit(&admin, "/do/messages/redrive", &fields).await;
 
     assert_eq!(answer.status, StatusCode::SEE_OTHER, "{}", answer.text);
-    assert_eq!(answer.location, "/messages?state=dead&done=redrive&changed=2&more=false");
+    assert!(answer.location.starts_with("/messages?state=dead&done=redrive&changed=2&more=false"));
     assert_eq!(state_of(&store, first).await, "pending");
     assert_eq!(state_of(&store, second).await, "pending");
     assert_eq!(state_of(&store, third).await, "dead");
@@ -124,8 +124,8 @@ async fn a_request_that_names_no_message_changes_nothing() {
         assert!(error_of(&answer.text).len() > 10, "{}", answer.text);
     }
     assert_eq!(
-        submit(&admin, "/do/messages/redrive", "back=/&topic=&reason=").await.status,
-        StatusCode::BAD_REQUEST
+        submit(&admin, "/do/messages/redrive", "back=/&where.topic=").await.location,
+        "/?done=nothing-ticked"
     );
     assert_eq!(state_of(&store, id).await, "dead");
 }
@@ -189,7 +189,7 @@ async fn a_request_changes_ten_thousand_at_most_and_says_that_more_may_match() {
         let first = submit(
             &admin,
             &format!("/do/messages/{action}"),
-            &format!("topic=orders&reason={reason}&back=/messages"),
+            &format!("all=true&where.topic=orders&where.reason={reason}&back=/messages"),
         )
         .await;
         assert!(get(&admin, &first.location).await.text.contains(notice), "{}", first.location);

@@ -210,34 +210,21 @@ async fn enabling_resends_only_that_endpoints_dead_letters() {
 }
 
 #[tokio::test]
-async fn the_forms_add_edit_and_rotate() {
+async fn the_api_rotates_during_a_grace_period_only_on_purpose() {
     let outbox = FanOutFixture::new();
-    let form = "tenant=acme&url=https%3A%2F%2Fa.example%2F&topics=a.*%0D%0Ab%0D%0A&headers=x-key%3Da%3Db&secret=";
-    let added = submit(&outbox.admin, "/do/endpoints/add", form).await;
-    let id = added.link(".question a").replace("/endpoints/", "");
-    let stored = async || {
-        outbox.admin.store.endpoint_targets(std::slice::from_ref(&id)).await.unwrap().remove(0)
-    };
+    let id = outbox.add_endpoint("acme").await;
+    let path = format!("/api/endpoints/{id}/rotate");
+    let rotate = async |body| post_json(&outbox.admin, &path, body).await.status.as_u16();
+    let own = json!({ "secret": "our-own-secret" });
+
     assert_eq!(
-        (stored().await.secrets, stored().await.endpoint.topics),
-        (added.texts("#secret"), vec!["a.*".into(), "b".into()])
+        [rotate(own.clone()).await, rotate(own).await, rotate(json!({})).await],
+        [200, 200, 409]
     );
 
-    submit(&outbox.admin, "/do/endpoints/update", &format!("id={id}&url=&topics=c&headers=")).await;
-    assert_eq!(
-        (&*stored().await.headers["x-key"], &*stored().await.endpoint.url),
-        ("a=b", "https://a.example/")
-    );
-    submit(&outbox.admin, "/do/endpoints/update", &format!("id={id}&topics=c&no_headers=true"))
-        .await;
-    let rotated =
-        submit(&outbox.admin, "/do/endpoints/rotate", &format!("id={id}&grace=0s&secret=")).await;
-
-    let target = stored().await;
-    assert_eq!(
-        (target.secrets, target.headers.len(), target.endpoint.topics),
-        (rotated.texts("#secret"), 0, vec!["c".into()])
-    );
+    assert_eq!(outbox.audit_log().await.len(), 2, "one addition and one rotation");
+    assert_eq!(rotate(json!({ "force": true })).await, 200);
+    assert_eq!(rotate(json!({ "grace": "0s" })).await, 200);
 }
 
 /// Renders the pages of an endpoint whose tenant, URL, topics, reason and last error contain
@@ -256,7 +243,11 @@ async fn pages(text: &str) -> Vec<String> {
     outbox.endpoint_copy(id, &name, outbox.order(&name).await, failed).await;
     let mut pages = vec![get(&outbox.admin, &format!("/confirm/replay?endpoint={id}")).await];
     outbox.post(&format!("endpoints/{id}/disable"), json!({ "reason": name })).await;
-    for path in ["/endpoints", &format!("/endpoints/{id}"), "/changes"] {
+    let forms =
+        ["update", "rotate", "delete"].map(|form| format!("/confirm/endpoints/{form}?id={id}"));
+    for path in
+        ["/endpoints", &format!("/endpoints/{id}"), "/changes", &forms[0], &forms[1], &forms[2]]
+    {
         pages.push(get(&outbox.admin, path).await);
     }
     assert!(pages.iter().all(|page| page.status == 200), "{text}");

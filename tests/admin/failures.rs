@@ -102,9 +102,12 @@ async fn a_redrive_of_one_cause_is_counted_spread_stopped_and_audited() {
     assert_eq!(question.texts("h1"), ["Redrive 36 dead letters?"]);
     assert_eq!(dry.json(), json!({ "count": 38, "more": false }));
 
-    let done =
-        submit(&admin, "/do/messages/redrive", "where.cause=503+from+hooks.example.com&rate=1/s")
-            .await;
+    let done = submit(
+        &admin,
+        "/do/messages/redrive",
+        "all=true&where.cause=503+from+hooks.example.com&rate=1/s",
+    )
+    .await;
 
     let waiting = get(&admin, "/api/messages?state=pending").await.json();
     let due = |index: usize| waiting[index]["available_at_ms"].as_i64().expect("a time");

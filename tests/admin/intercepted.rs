@@ -48,7 +48,6 @@ forward! {
         captured(ids: &[MessageId]) -> Vec<MessageId>;
         histories(ids: &[MessageId]) -> BTreeMap<MessageId, Vec<HistoryEntry>>;
         copies(originals: &[MessageId], among: RangeInclusive<Uuid>, window: u32) -> Vec<MessageId>;
-        repair(id: MessageId, payload: &str) -> Changed;
         finished(state: Finished, ages: RangeInclusive<Duration>, after: Option<&FinishedMessage>, limit: u32) -> Vec<FinishedMessage>;
         purge_ids(ids: &[MessageId], state: Finished, older_than: Duration) -> u64;
         rollup_causes() -> Vec<String>;
@@ -84,9 +83,6 @@ forward! {
         repaired_endpoints(topic: &str) -> Vec<(String, i64)>;
         list_endpoints(filter: &EndpointFilter, after: Option<&str>, limit: u32) -> Vec<Endpoint>;
         endpoint(id: &str) -> Option<Endpoint>;
-        add_endpoint(new: &NewEndpoint) -> String;
-        change_endpoint(id: &str, change: &EndpointChange) -> bool;
-        send_test_event(id: &str) -> Option<MessageId>;
         endpoint_deliveries(id: &str, tenant: &str, before: Option<MessageId>, limit: u32) -> Vec<EndpointDelivery>;
     }
 }
@@ -102,6 +98,23 @@ forward! {
         sightings() -> (i64, Vec<String>);
         change_sightings(add: &[String], remove: &[String]) -> ();
         may_have_backlog(topic: &str, key: &str, before: MessageId) -> bool;
+    }
+}
+
+forward! {
+    OutboxChanges {
+        apply(change: OperatorChange<'_>, entry: Option<&Intervention>) -> Changed;
+    }
+}
+
+forward! {
+    OutboxSubmissions {
+        begin_submission(id: Uuid) -> bool;
+        finish_submission(id: Uuid, result: &str) -> ();
+        submission(id: Uuid) -> Option<Submission>;
+        delete_submission(id: Uuid) -> ();
+        submissions() -> Vec<Uuid>;
+        now_ms() -> i64;
     }
 }
 
@@ -154,7 +167,6 @@ forward! {
         pause(topic: &str) -> Changed;
         resume(topic: &str) -> Changed;
         keys(filter: &KeyFilter, limit: u32) -> Vec<KeySummary>;
-        skip_key(topic: &str, key: &str) -> Changed;
         pause_key(topic: &str, key: &str, time: Duration) -> ();
         resume_key(topic: &str, key: &str) -> Changed;
         spaced() -> Vec<SpacedTopic>;

@@ -3,9 +3,11 @@
 mod access;
 mod actions;
 mod client_limits;
+mod endpoint_forms;
 mod endpoints;
 mod failures;
 mod fan_out;
+mod forms;
 mod intercepted;
 mod keys;
 mod openapi;

@@ -76,8 +76,8 @@ impl Interceptor for Faults {
             "pause",
             "resume",
             "keys",
-            "skip_key",
-            "resume_key",
+            "key_wait",
+            "apply",
             "ping",
         ];
         if operation == "add_tallies" {

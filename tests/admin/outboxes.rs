@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::outage::FaultyStore;
 use crate::overview::OneParked;
-use crate::router::{TestResponse, admin, send_to};
+use crate::router::{TestResponse, admin, send_to, with_nonce};
 
 const MARKUP: &str = r#"<script href="/x">"#;
 
@@ -240,9 +240,13 @@ async fn the_links_and_forms_of_an_outbox_stay_in_it() {
         post(&fleet, "/do/messages/redrive", form, format!("id={id}")).await.status,
         StatusCode::BAD_REQUEST
     );
-    let done =
-        post(&fleet, "/do/messages/redrive?outbox=t%2Facme", form, format!("id={id}&back=/keys"))
-            .await;
+    let done = post(
+        &fleet,
+        "/do/messages/redrive?outbox=t%2Facme",
+        form,
+        with_nonce(&format!("id={id}&back=/keys")),
+    )
+    .await;
 
     assert_eq!(state(&store, id).await, "pending");
     assert_eq!(get(&fleet, &done.location).await.texts("#outbox"), ["t/acme"]);

@@ -16,6 +16,8 @@ pub struct TestResponse {
     pub status: StatusCode,
     pub location: String,
     pub policy: String,
+    /// The name and value of the cookie that it sets.
+    pub cookie: String,
     pub text: String,
 }
 
@@ -37,6 +39,23 @@ impl TestResponse {
             .and_then(|link| link.split('#').next())
             .unwrap_or_else(|| panic!("no {css}: {}", self.text))
             .into()
+    }
+
+    /// The path and the fields of the form that `css` selects, as a browser would send them after
+    /// `typed` was entered. It has no ticks but those in `typed`.
+    pub fn form(&self, css: &str, typed: &[(&str, &str)]) -> (String, String) {
+        let page = scraper::Html::parse_document(&self.text);
+        let select = |css| scraper::Selector::parse(css).expect("a selector");
+        let form = page.select(&select(css)).next();
+        let form = form.unwrap_or_else(|| panic!("no {css}: {}", self.text));
+        let controls = select("input[name]:not([type=checkbox]), textarea");
+        let untouched = form.select(&controls).map(|control| {
+            let value = control.attr("value").or(control.text().next()).unwrap_or_default();
+            (control.attr("name").expect("a name"), value)
+        });
+        let untouched = untouched.filter(|(name, _)| typed.iter().all(|(own, _)| own != name));
+        let fields = crate::selection::encode(untouched.chain(typed.iter().copied()));
+        (form.attr("action").expect("an action").into(), fields)
     }
 
     fn each(&self, css: &str, read: impl Fn(scraper::ElementRef) -> String) -> Vec<String> {
@@ -83,6 +102,29 @@ pub async fn get(admin: &Admin, path: &str) -> TestResponse {
     send(admin, request).await
 }
 
+/// Adds a new nonce to the fields of a form, unless they have one.
+pub fn with_nonce(fields: &str) -> String {
+    if fields.contains("nonce=") {
+        return fields.into();
+    }
+    format!("{fields}&nonce={}", uuid::Uuid::now_v7())
+}
+
+/// Follows a redirect as the browser that got it.
+pub async fn follow(admin: &Admin, redirect: &TestResponse) -> TestResponse {
+    assert_eq!(redirect.status, StatusCode::SEE_OTHER, "{}", redirect.text);
+    let request = Request::get(&redirect.location)
+        .header("host", "127.0.0.1:8787")
+        .header("cookie", &redirect.cookie);
+    send(admin, request.body(Body::empty()).expect("a request")).await
+}
+
+/// Fills in the only form of a confirmation page, and posts it.
+pub async fn fill_in(admin: &Admin, page: &TestResponse, typed: &[(&str, &str)]) -> TestResponse {
+    let (path, fields) = page.form("main form[method=post]", typed);
+    submit(admin, &path, &fields).await
+}
+
 /// Posts a form with the headers that a browser sends from the admin UI itself.
 pub async fn submit(admin: &Admin, path: &str, fields: &str) -> TestResponse {
     let request = Request::post(path)
@@ -90,7 +132,7 @@ pub async fn submit(admin: &Admin, path: &str, fields: &str) -> TestResponse {
         .header("origin", "http://127.0.0.1:8787")
         .header("sec-fetch-site", "same-origin")
         .header("content-type", "application/x-www-form-urlencoded");
-    send(admin, request.body(fields.to_owned().into()).expect("a request")).await
+    send(admin, request.body(with_nonce(fields).into()).expect("a request")).await
 }
 
 pub async fn post_json(admin: &Admin, path: &str, body: serde_json::Value) -> TestResponse {
@@ -117,12 +159,14 @@ pub async fn send_to(router: axum::Router, request: Request<Body>) -> TestRespon
     let status = response.status();
     let location = header("location");
     let policy = header("content-security-policy");
+    let cookie = header("set-cookie").unwrap_or_default();
     let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
     TestResponse {
         status,
         location: location
             .map(|location| format!("/{}", location.strip_prefix(&root).expect("relative")))
             .unwrap_or_default(),
+        cookie: cookie.split(';').next().unwrap_or_default().into(),
         policy: policy.unwrap_or_default(),
         text: String::from_utf8(body.to_vec())
             .expect("UTF-8")

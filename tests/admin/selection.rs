@@ -11,7 +11,7 @@ use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::OutboxAdmin as _;
 use serde_json::{Value, json};
 
-use crate::router::{TestResponse, admin, get, post_json, send, submit};
+use crate::router::{TestResponse, admin, fill_in, follow, get, post_json, send, submit};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -49,21 +49,7 @@ async fn act(admin: &Admin, action: &str, body: Value) -> Value {
 
 /// Submits the form of a confirmation page, and returns the page that follows.
 pub async fn confirm(admin: &Admin, page: &TestResponse) -> TestResponse {
-    let (action, fields) = {
-        let page = scraper::Html::parse_document(&page.text);
-        let form = page
-            .select(&scraper::Selector::parse("form.question").unwrap())
-            .next()
-            .expect("a form");
-        let inputs = scraper::Selector::parse("input[type=hidden]").unwrap();
-        let pairs = form
-            .select(&inputs)
-            .map(|input| (input.attr("name").unwrap(), input.attr("value").unwrap()));
-        (form.attr("action").unwrap().to_owned(), encode(pairs))
-    };
-    let answer = submit(admin, &action, &fields).await;
-    assert_eq!(answer.status, StatusCode::SEE_OTHER, "{}", answer.text);
-    get(admin, &answer.location).await
+    follow(admin, &fill_in(admin, page, &[]).await).await
 }
 
 /// Encodes a query or a form as a browser does.
@@ -106,13 +92,13 @@ async fn a_confirmation_covers_the_oldest_ten_thousand_and_nothing_that_came_lat
 }
 
 #[tokio::test]
-async fn a_second_click_changes_nothing_and_says_so() {
+async fn a_second_tab_changes_nothing_and_says_so() {
     let (store, admin) = outbox();
     dead_letter(&store, message("orders")).await;
-    let page = get(&admin, "/confirm/redrive").await;
-    confirm(&admin, &page).await;
+    let second_tab = get(&admin, "/confirm/redrive").await;
+    confirm(&admin, &get(&admin, "/confirm/redrive").await).await;
 
-    let again = confirm(&admin, &page).await;
+    let again = confirm(&admin, &second_tab).await;
 
     assert_eq!(
         again.texts(".notice"),

@@ -277,11 +277,10 @@ async fn hostile_text_in_the_url_is_inert_too() {
             let harmless = get(&plain, &format!("{path}=a")).await;
             assert_eq!(shape(&hostile.text), shape(&harmless.text), "{path}={text}");
         }
-        for path in [
-            format!("/messages?state={escaped}"),
-            format!("/messages/{escaped}"),
-            format!("/?done={escaped}"),
-        ] {
+        let rejected = get(&plain, &format!("/messages?since={escaped}")).await;
+        let harmless = get(&plain, "/messages?since=a").await;
+        assert_eq!(shape(&rejected.text), shape(&harmless.text), "since={text}");
+        for path in [format!("/messages/{escaped}"), format!("/?done={escaped}")] {
             let refused = get(&plain, &path).await;
             assert!(refused.status.is_client_error(), "{path}");
             assert_eq!(

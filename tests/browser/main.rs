@@ -2,6 +2,9 @@
 
 mod captured_email;
 mod events;
+mod every_form;
+mod live_pages;
+mod load_balancer;
 mod log_and_overview;
 mod message_details;
 mod on_call;
@@ -61,7 +64,7 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     open_until(&mut browser, &site, "2 failed attempts");
     assert!(browser.text().contains("cancelled: gone too"), "{}", browser.text());
     assert!(browser.text().contains("Attempts on all relays."), "{}", browser.text());
-    browser.press("[formaction$='/do/topics/pause']");
+    browser.press("[action$='/do/topics/pause'] button");
     assert!(browser.text().contains("The topic is paused on every relay."), "{}", browser.text());
 
     browser.open(&format!("{site}/messages/{}", dead[0]));
@@ -74,7 +77,8 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     browser.press("form [formaction$='/do/messages/retry-now']");
     assert!(browser.text().contains("Due now: 1."), "{}", browser.text());
     browser.evaluate(&format!("document.querySelector(\"[value='{}']\").click()", waiting[0]));
-    browser.press("form [formaction$='/do/messages/discard']");
+    browser.press("form [formaction$='/confirm/discard']");
+    browser.press(".question button");
     assert!(browser.text().contains("Discarded: 1."), "{}", browser.text());
     browser.press("[href*='/confirm/discard']");
     browser.press(".question button");
@@ -90,7 +94,7 @@ fn each_action_works(stage: &Stage, scripts: bool) {
 
     stage.outboxd(&["pause", "unrouted"]);
     open_until(&mut browser, &site, "Paused: ");
-    browser.press("[formaction$='/do/topics/resume']");
+    browser.press("[action$='/do/topics/resume'] button");
     assert!(browser.text().contains("The topic is resumed."), "{}", browser.text());
     assert_eq!(browser.errors(), Vec::<String>::new());
 }
@@ -151,10 +155,11 @@ fn another_site_in_the_same_browser_changes_nothing() {
     receiver.answer(|_| Answer::status(200).header("content-type", "text/html"));
     let (_relay, port) = relay(&stage);
     let elsewhere = receiver.url("/").replace("127.0.0.1", "evil.example");
+    let nonce = uuid::Uuid::now_v7();
     let discard = format!(
         "{{ const form = document.createElement('form'); form.method = 'post'; \
          form.action = 'http://127.0.0.1:{port}/do/messages/discard'; \
-         form.innerHTML = '<input name=id value={id}>'; document.documentElement.append(form); form.submit(); }}"
+         form.innerHTML = '<input name=id value={id}><input name=nonce value={nonce}>'; document.documentElement.append(form); form.submit(); }}"
     );
 
     browser.open(&elsewhere);
@@ -212,7 +217,7 @@ fn the_admin_ui_works_on_a_small_screen_and_by_keyboard_alone() {
     browser.open(&site);
     browser.key("Tab", 9, "");
     assert_eq!(browser.evaluate("document.activeElement.textContent"), "Skip to content");
-    let on_pause = "document.activeElement.getAttribute('formaction') === './do/topics/pause'";
+    let on_pause = "document.activeElement.form?.getAttribute('action') === './do/topics/pause'";
     let presses = (0..100).take_while(|_| {
         browser.key("Tab", 9, "");
         browser.evaluate(on_pause) != true

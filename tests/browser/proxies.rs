@@ -33,7 +33,8 @@ fn discard_a_message(browser: &mut Browser, stage: &Stage, site: &str) {
     browser.open(site);
     browser.press("nav [href$='/messages']");
     browser.press(".rows .title");
-    browser.press("[formaction$='/do/messages/discard']");
+    browser.press("[href*='/confirm/discard']");
+    browser.press(".question button");
 
     assert_eq!(stage.show(&id)["state"], "dead", "{site}: {}", browser.text());
     let url = browser.evaluate("location.href");

@@ -11,6 +11,7 @@ mod repair;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     EndpointChange, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret,
 };
@@ -336,4 +337,20 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
             .or(other.header("x-customer"))
             .is_none())
     );
+}
+
+#[test]
+fn a_repeated_rotation_needs_force_and_works_without_an_audit_log() {
+    let stage = Stage::any();
+    let added = stage.outboxd(&["endpoints", "add", "acme", "https://a.example/", "--json"]).ok();
+    let added: serde_json::Value = serde_json::from_str(&added).unwrap();
+    let command = ["endpoints", "rotate", added["id"].as_str().unwrap()];
+    stage.outboxd(&command).ok();
+
+    assert!(stage.outboxd(&command).fails(1).contains("already rotated"));
+
+    outboxd_test_support::sql::execute(&stage.database, "drop table outbox_interventions");
+    let forced = stage.outboxd(&[&command[..], &["--force"]].concat());
+    assert!(forced.stderr.contains("missing from the audit log"), "{}", forced.stderr);
+    assert!(forced.ok().contains("whsec_"));
 }

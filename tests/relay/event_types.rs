@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use outboxd_client::{NewMessage, standalone};
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret};
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::stage::{PATIENCE, Stage};

@@ -87,6 +87,24 @@ fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
 }
 
 #[test]
+fn a_repeated_skip_spares_the_next_dead_letter_unless_it_is_named() {
+    let stage = Stage::any();
+    install(&stage, ORDERED);
+    let [first, second] = [(); 2].map(|()| publish(&stage, "a", &json!({ "do": "cancel" })));
+    let _relay = stage.relay();
+    let skip = |more: &[&str]| stage.outboxd(&[&["keys", "skip", "verbs", "a"], more].concat());
+    stage.wait_until(&first, "dead");
+    assert!(skip(&[]).ok().contains(&first));
+    stage.wait_until(&second, "dead");
+
+    assert!(skip(&[]).fails(1).contains(&format!("now {second} blocks it")));
+    assert!(skip(&["--message", &first]).fails(1).contains("is not blocked by"));
+
+    assert_eq!(keys(&stage, "blocked")[0]["head"], json!(second));
+    skip(&["--message", &second]).ok();
+}
+
+#[test]
 fn a_blocked_key_is_listed_and_continues_when_its_dead_letter_is_skipped() {
     let stage = Stage::any();
     install(&stage, ORDERED);

@@ -15,6 +15,7 @@ use outboxd_core::{
     Admission, Blame, Claim, MessageId, OnDead, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, Reason,
     State, Target,
 };
+use outboxd_fakes::Unaudited as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::metrics::{Gauges, Metered, Recent, Snapshot, count_until};

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use outboxd_base::plugins::Plugins;
 use outboxd_core::{Jitter, MessageId};
+use outboxd_fakes::Unaudited as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_relay::delivery::{Concurrency, SharedState};
 use outboxd_relay::delivery::{Relay, RelayOptions};

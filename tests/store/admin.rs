@@ -7,6 +7,7 @@ use outboxd_core::{
     Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Selection, TopicStats,
     new_endpoint_secret,

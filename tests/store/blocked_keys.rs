@@ -6,6 +6,7 @@ use outboxd_core::{
     KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, Finished, KeyFilter, KeyState, KeySummary, Selection};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};

@@ -2,6 +2,7 @@
 //! the backlog of a key.
 
 use outboxd_core::{MessageId, TopicPattern, Transition};
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{PauseChange, Paused, PluginPause};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database};

@@ -13,6 +13,7 @@ use outboxd_core::{
     Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{KeyFilter, KeySummary, MessageFilter, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, State, Transition};
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, KeyFilter, KeyState, OutboxError, Selection, Store, StoreOptions};
 use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::sync::Mutex;

@@ -7,6 +7,7 @@ use outboxd_core::{
     Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, KeyState, Selection};
 
 use crate::backend::{

@@ -36,6 +36,7 @@ mod lookahead;
 mod mysql;
 mod names;
 mod odd_rows;
+mod operator_changes;
 mod paused_keys;
 mod planner;
 mod planner_keys;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     Migrated, NewEndpoint, Store, StoreOptions, TableName, Verdict, check_version, examine,
     migrate, migrate_explicitly, new_endpoint_secret, repair,

@@ -13,6 +13,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use outboxd_base::times::now_ms;
+use outboxd_core::MessageId;
 use outboxd_relay::metrics::Snapshot;
 use outboxd_store::TopicStats;
 use serde::de::{MapAccess, Visitor};
@@ -25,13 +26,13 @@ use super::Admin;
 use super::query::{check_name, parse_id};
 use crate::error::RequestError;
 use crate::operations::act::{Action, Plan, RATE_DEFAULT, spacing};
-use crate::operations::actor::{Person, Switch};
+use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::filter::{Terms, find_plugin};
-use crate::operations::pauses;
 use crate::operations::recipients::LeftOut;
 use crate::operations::selected::{Caveats, Selected, is_zero};
 use crate::operations::stable_ids::row_ids;
+use crate::operations::{keys, pauses};
 
 /// The most messages that one request changes.
 pub const MESSAGES_MAX: usize = 10_000;
@@ -87,6 +88,9 @@ pub struct ActionRequest {
     /// The `selection` from a dry run of the same request. Only messages that the dry run counted
     /// are changed.
     pub selection: Option<String>,
+    /// Like `ids`, for the admin UI, which knows the IDs of the rows.
+    #[serde(skip)]
+    pub row_ids: Vec<MessageId>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -208,7 +212,7 @@ impl ActionRequest {
         if self.with_selection && !self.dry_run {
             return invalid("with_selection requires dry_run");
         }
-        let has_ids = !self.ids.is_empty();
+        let has_ids = !self.ids.is_empty() || !self.row_ids.is_empty();
         let has_filter = self.all || !terms.is_empty();
         if has_ids && has_filter {
             return invalid("pass either ids or a filter, not both");
@@ -216,7 +220,10 @@ impl ActionRequest {
         let mut plan = if has_ids {
             let ids: Vec<_> = self.ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
             // A caller may know a copy by the ID that its target saw, which is not that of its row.
-            Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
+            Plan::of_ids(
+                action,
+                [row_ids(&*admin.store, &ids).await?, self.row_ids.clone()].concat(),
+            )
         } else if has_filter {
             Plan::matching(action, &terms, at_ms, &admin.handlers.routing())
                 .map_err(RequestError::BadRequest)?
@@ -292,20 +299,28 @@ impl PreparedAction {
     }
 }
 
-/// Lets a blocked or paused key continue, and records that in the audit log.
+/// Lets a blocked or paused key continue, and records that in the audit log. `dead_letter` limits a
+/// skip to that message.
 pub async fn act_on_key(
     admin: &Admin,
     operator: &Person,
     action: KeyAction,
     topic: &str,
     key: &str,
+    dead_letter: Option<MessageId>,
 ) -> Result<Done, RequestError> {
     check_topic_and_key(topic, key)?;
-    let switch = match action {
-        KeyAction::Skip => Switch::Skip(key),
-        KeyAction::ResumeKey => Switch::ResumeKey(key),
-    };
-    Ok(operator.switches(&*admin.store, topic, switch).await?.into())
+    let store = &*admin.store;
+    match action {
+        KeyAction::Skip => {
+            let skipped = keys::skip(store, operator, topic, key, dead_letter).await?;
+            Ok(Done { changed: skipped.is_some().into(), more: false })
+        }
+        KeyAction::ResumeKey if dead_letter.is_some() => {
+            Err(RequestError::BadRequest("message applies only to skip".into()))
+        }
+        KeyAction::ResumeKey => Ok(keys::resume(store, operator, topic, key).await?.into()),
+    }
 }
 
 /// Pauses or resumes a topic. It also updates the cached statistics of the topics (the *snapshot*),

@@ -12,6 +12,8 @@ pub enum RequestError {
     /// The request is invalid. The text says how to correct it.
     BadRequest(String),
     NotFound(String),
+    /// The request doesn't fit the current state. It may be a repeat, or out of date.
+    Conflict(String),
     /// The database failed, possibly after some messages were changed.
     Store(ChangeError),
 }
@@ -21,6 +23,7 @@ impl RequestError {
         match self {
             RequestError::BadRequest(_) => StatusCode::BAD_REQUEST,
             RequestError::NotFound(_) => StatusCode::NOT_FOUND,
+            RequestError::Conflict(_) => StatusCode::CONFLICT,
             RequestError::Store(ChangeError { error, .. }) if error.is_temporary() => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -30,7 +33,9 @@ impl RequestError {
 
     pub fn text(&self) -> String {
         match self {
-            RequestError::BadRequest(text) | RequestError::NotFound(text) => text.clone(),
+            RequestError::BadRequest(text)
+            | RequestError::NotFound(text)
+            | RequestError::Conflict(text) => text.clone(),
             RequestError::Store(failure) => failure.to_string(),
         }
     }
@@ -38,7 +43,9 @@ impl RequestError {
     /// Number of messages that were changed before the error.
     pub fn changed(&self) -> u64 {
         match self {
-            RequestError::BadRequest(_) | RequestError::NotFound(_) => 0,
+            RequestError::BadRequest(_) | RequestError::NotFound(_) | RequestError::Conflict(_) => {
+                0
+            }
             RequestError::Store(failure) => failure.changed,
         }
     }
@@ -49,6 +56,7 @@ impl From<OperationError> for RequestError {
         match error {
             OperationError::Invalid(text) => RequestError::BadRequest(text),
             OperationError::NotFound(text) => RequestError::NotFound(text),
+            OperationError::Conflict(text) => RequestError::Conflict(text),
             OperationError::Store(failure) => RequestError::Store(failure),
         }
     }

@@ -10,6 +10,7 @@ mod error;
 mod exposition;
 mod fleet;
 mod fleet_router;
+mod form;
 mod guard;
 mod link;
 mod prefix;

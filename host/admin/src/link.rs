@@ -1,13 +1,13 @@
 //! Links to the pages of the admin UI.
 
-/// Builds a URL from a path and parameters. It escapes the values, and leaves out those that are
-/// `None`.
+/// Builds a URL from a path, which may have a query, and parameters. It escapes the values, and
+/// leaves out those that are `None`.
 pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
     let pairs: Vec<(&str, &str)> =
         query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
     let mut link = path.to_owned();
-    for (index, (name, value)) in pairs.into_iter().enumerate() {
-        link.push(if index == 0 { '?' } else { '&' });
+    for (name, value) in pairs {
+        link.push(if link.contains('?') { '&' } else { '?' });
         link.push_str(name);
         link.push('=');
         for byte in value.bytes() {

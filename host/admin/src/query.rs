@@ -10,7 +10,7 @@ use crate::error::RequestError;
 use crate::operations::filter::{Filter, Terms};
 
 /// The fields of a URL or a form, in their order. A name may come more than once.
-#[derive(Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(transparent)]
 pub struct Fields(Vec<(String, String)>);
 
@@ -30,6 +30,18 @@ impl Fields {
     /// Returns the first value of a field.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.pairs().find(|(field, _)| *field == name).map(|(_, value)| value)
+    }
+
+    /// Removes a field, and returns its first value.
+    pub fn take(&mut self, name: &str) -> Option<String> {
+        let value = self.get(name).map(str::to_owned);
+        self.0.retain(|(field, _)| field != name);
+        value
+    }
+
+    /// Like [`Fields::get`], without the spaces around the value.
+    pub fn trimmed(&self, name: &str) -> Option<&str> {
+        self.get(name).map(str::trim).filter(|value| !value.is_empty())
     }
 
     /// Fails if a field is in none of the `allowed` lists. Otherwise a misspelled filter would be

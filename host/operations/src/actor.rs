@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::one_line;
-use outboxd_store::{Changed, Intervention, OutboxAdmin, OutboxError};
+use outboxd_store::{Changed, Intervention, OperatorChange, OutboxAdmin, OutboxError};
 use tracing::{info, warn};
 use uuid::Uuid;
 
@@ -47,19 +47,7 @@ impl Person {
         what: &str,
         change: impl Future<Output = Result<Done, ChangeError>>,
     ) -> Result<Done, ChangeError> {
-        let via = match self.via {
-            Via::Command => "command",
-            Via::Page => "page",
-            Via::Api => "api",
-        };
-        let mut entry = Intervention {
-            id: Uuid::now_v7().to_string(),
-            who: one_line(&self.who, 200),
-            via: via.into(),
-            action: action.into(),
-            what: one_line(what, WHAT_CHARS_MAX),
-            ..Intervention::default()
-        };
+        let mut entry = self.audit_entry(action, what);
         // `keep` writes the entry. After a timeout, give up, because the change would time out too.
         // Ignore any other error: a full disk fails at once, and must not prevent the purge that
         // would free it.
@@ -77,50 +65,83 @@ impl Person {
             Ok(Done { changed, .. }) | Err(ChangeError { changed, .. }) => *changed,
         };
         entry.changed = i64::try_from(changed).ok();
-        let summary =
-            format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
-        match store.keep(&entry).await {
-            Err(error) => {
-                warn!("{summary}; the change was made, but is missing from the audit log: {error}")
-            }
-            // A command prints its own result.
-            Ok(()) if self.via == Via::Command => {}
-            Ok(()) => info!("{summary}"),
-        }
+        self.log(&entry, store.keep(&entry).await.err());
         done
     }
 
-    /// Pauses or resumes a topic, or lets one of its keys continue, and records that in the audit
-    /// log.
+    /// Like [`Person::changes`], but makes the change and its entry in one transaction. A change
+    /// that doesn't apply leaves no entry.
+    pub async fn applies(
+        &self,
+        store: &dyn OutboxAdmin,
+        action: &str,
+        what: &str,
+        change: OperatorChange<'_>,
+    ) -> Result<Changed, OutboxError> {
+        let entry = Intervention { changed: Some(1), ..self.audit_entry(action, what) };
+        let (changed, audit_error) = match store.apply(change, Some(&entry)).await {
+            // The role may lack privileges on the audit log.
+            Err(error) if error.is_broken() => (store.apply(change, None).await?, Some(error)),
+            changed => (changed?, None),
+        };
+        if changed == Changed::Yes {
+            self.log(&entry, audit_error);
+        }
+        Ok(changed)
+    }
+
+    /// Pauses or resumes a topic, and records that in the audit log.
     pub async fn switches(
         &self,
         store: &dyn OutboxAdmin,
         topic: &str,
-        switch: Switch<'_>,
+        switch: Switch,
     ) -> Result<Changed, OutboxError> {
-        let (action, key, change) = match switch {
-            Switch::Pause => ("pause", None, store.pause(topic)),
-            Switch::Resume => ("resume", None, store.resume(topic)),
-            Switch::Skip(key) => ("skip", Some(key), store.skip_key(topic, key)),
-            Switch::ResumeKey(key) => ("resume-key", Some(key), store.resume_key(topic, key)),
+        let (action, change) = match switch {
+            Switch::Pause => ("pause", store.pause(topic)),
+            Switch::Resume => ("resume", store.resume(topic)),
         };
-        let what = format!(
-            "topic {topic:?}{}",
-            key.map(|key| format!(", key {key:?}")).unwrap_or_default()
-        );
+        let what = format!("topic {topic:?}");
         let done = self.changes(store, action, &what, async { Ok(change.await?.into()) }).await;
         let done = done.map_err(|failure| failure.error)?;
         Ok(if done.changed > 0 { Changed::Yes } else { Changed::No })
     }
+
+    fn audit_entry(&self, action: &str, what: &str) -> Intervention {
+        let via = match self.via {
+            Via::Command => "command",
+            Via::Page => "page",
+            Via::Api => "api",
+        };
+        Intervention {
+            id: Uuid::now_v7().to_string(),
+            who: one_line(&self.who, 200),
+            via: via.into(),
+            action: action.into(),
+            what: one_line(what, WHAT_CHARS_MAX),
+            ..Intervention::default()
+        }
+    }
+
+    /// Logs a change that was made.
+    fn log(&self, entry: &Intervention, audit_error: Option<OutboxError>) {
+        let Intervention { action, what, who, via, .. } = entry;
+        let changed = entry.changed.unwrap_or_default();
+        let summary = format!("{action} of {what} by {who} ({via}): {changed} changed");
+        match audit_error {
+            Some(error) => {
+                warn!("{summary}; the change was made, but is missing from the audit log: {error}")
+            }
+            // A command prints its own result.
+            None if self.via == Via::Command => {}
+            None => info!("{summary}"),
+        }
+    }
 }
 
-/// A change of a topic, or of one of its keys.
+/// A change of a topic.
 #[derive(Clone, Copy, Debug)]
-pub enum Switch<'a> {
+pub enum Switch {
     Pause,
     Resume,
-    /// Lets an ordered key continue past the dead letter that blocks it.
-    Skip(&'a str),
-    /// Ends a key's pause.
-    ResumeKey(&'a str),
 }

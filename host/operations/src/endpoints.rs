@@ -1,7 +1,7 @@
 //! The operations on customers' webhook endpoints: list, add, update, rotate, disable, enable, test
 //! and delete.
 //!
-//! A [`Person`] is the operator who acts. [`Person::changes`] runs a change and records it in the
+//! A [`Person`] is the operator who acts. [`Person::applies`] makes a change and records it in the
 //! audit log, which names the endpoint and its tenant but never a URL, a header or a secret. Only
 //! [`add`] and [`rotate`] return a secret.
 
@@ -9,23 +9,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_base::redact;
-use outboxd_base::times::now_ms;
+use outboxd_base::times::{moment, now_ms};
 use outboxd_core::Routing;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary,
-    NewEndpoint, OutboxAdmin, OutboxError, Search, new_endpoint_secret,
+    Changed, Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState,
+    EndpointTarget, Extent, KeySummary, NewEndpoint, OperatorChange, OutboxAdmin, OutboxError,
+    Search, new_endpoint_id, new_endpoint_secret,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tracing::warn;
 use utoipa::ToSchema;
+use uuid::Uuid;
 
-use super::actor::{Person, Switch};
-use super::bulk::{ChangeError, Done};
-use super::find;
+use super::actor::Person;
 use super::format::{IN_DOUBT, is_in_doubt};
 use super::replay::{Replay, Request};
+use super::{find, keys};
 use crate::OperationError;
 
 /// The state of an enabled endpoint whose last attempt failed.
@@ -190,15 +190,61 @@ pub async fn add(
         headers: headers.unwrap_or_default(),
         secret: secret.unwrap_or_else(new_endpoint_secret),
     };
-    let id = store.add_endpoint(&new).await.map_err(|error| to_operation_error(error.into()))?;
-    // The audit entry needs the ID, so it is written after the endpoint. If that fails, the caller
-    // must still get the secret.
-    let what = audit_name(&id, tenant);
-    let added = async { Ok(Done { changed: 1, more: false }) };
-    if let Err(error) = person.changes(store, "add-endpoint", &what, added).await {
-        warn!("{what} was added, but the audit log was not written: {error}");
-    }
+    let id = new_endpoint_id();
+    let add = OperatorChange::AddEndpoint { id: &id, new: &new };
+    person
+        .applies(store, "add-endpoint", &audit_name(&id, tenant), add)
+        .await
+        .map_err(to_operation_error)?;
     Ok((id, new.secret))
+}
+
+/// What a change does if the endpoint has been changed since the caller read it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum IfChanged {
+    Apply,
+    /// It fails with [`OperationError::Conflict`].
+    Refuse,
+}
+
+/// Returns the endpoint's headers after `edits`, in which `None` removes a header. Pass them to
+/// [`update`] with [`IfChanged::Refuse`], or they may undo someone else's change.
+pub async fn edited_headers(
+    store: &dyn OutboxAdmin,
+    endpoint: &Endpoint,
+    new_url: Option<&str>,
+    edits: BTreeMap<String, Option<String>>,
+) -> Result<BTreeMap<String, String>, OperationError> {
+    let mut headers = with_secrets(store, &endpoint.id).await?.headers;
+    headers.retain(|name, _| !edits.contains_key(name));
+    check_kept_headers(endpoint, new_url, &Vec::from_iter(headers.keys().cloned()))?;
+    headers.extend(edits.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    Ok(headers)
+}
+
+/// Whoever may edit the URL can't see the headers, and must not get them through another server.
+fn check_kept_headers(
+    endpoint: &Endpoint,
+    new_url: Option<&str>,
+    kept: &[String],
+) -> Result<(), OperationError> {
+    let has_new_origin =
+        new_url.is_some_and(|url| !origin(url).eq_ignore_ascii_case(origin(&endpoint.url)));
+    if has_new_origin && !kept.is_empty() {
+        return Err(OperationError::Invalid(format!(
+            "the URL leads to another server, so enter the headers again, or remove them: {}",
+            kept.join(", ")
+        )));
+    }
+    Ok(())
+}
+
+/// Loads an endpoint with its secrets, its headers and its whole URL.
+pub async fn with_secrets(
+    store: &dyn OutboxAdmin,
+    id: &str,
+) -> Result<EndpointTarget, OperationError> {
+    store.endpoint_targets(&[id.to_owned()]).await?.pop().ok_or_else(|| not_found(id))
 }
 
 /// Replaces the given fields. If the URL changes, the endpoint is tried again at once.
@@ -207,6 +253,7 @@ pub async fn update(
     person: &Person,
     endpoint: &Endpoint,
     new: Update,
+    if_changed: IfChanged,
 ) -> Result<(), OperationError> {
     let Update { url, topics, headers } = new;
     require_valid(url.as_deref().map_or(Ok(()), rules::check_url))?;
@@ -219,14 +266,8 @@ pub async fn update(
             redact::MASK
         )));
     }
-    // Whoever may edit the URL can't see the headers, and must not get them through another server.
-    let has_new_origin =
-        url.as_ref().is_some_and(|url| !origin(url).eq_ignore_ascii_case(origin(&endpoint.url)));
-    if has_new_origin && headers.is_none() && !endpoint.header_names.is_empty() {
-        return Err(OperationError::Invalid(format!(
-            "the URL leads to another server, so enter the headers again, or remove them: {}",
-            endpoint.header_names.join(", ")
-        )));
+    if headers.is_none() {
+        check_kept_headers(endpoint, url.as_deref(), &endpoint.header_names)?;
     }
     let fields =
         [("URL", url.is_some()), ("topics", topics.is_some()), ("headers", headers.is_some())];
@@ -237,27 +278,18 @@ pub async fn update(
             "nothing to update; pass a new URL, topics or headers".into(),
         ));
     }
-    let detail = format!(": {}", fields.join(", "));
-    let has_url = url.is_some();
-    change_and_audit(
-        store,
-        person,
-        endpoint,
-        "update-endpoint",
-        &detail,
-        EndpointChange::Update { url, topics, headers },
-    )
-    .await?;
-    // A new URL raises the revision. Passing the same URL again doesn't.
-    let has_url_changed = has_url
-        && store
-            .endpoint(&endpoint.id)
-            .await?
-            .is_some_and(|updated| updated.revision != endpoint.revision);
-    if has_url_changed {
-        close_circuit_breaker(store, endpoint).await?;
-    }
-    Ok(())
+    let has_new_url = match &url {
+        Some(url) => store.endpoint(&endpoint.id).await?.is_some_and(|stored| stored.url != *url),
+        None => false,
+    };
+    let resume_in = if has_new_url { topics_with_keys(store).await? } else { Vec::new() };
+    let change = AuditedChange {
+        detail: format!(": {}", fields.join(", ")),
+        if_changed,
+        resume_in,
+        ..AuditedChange::new("update-endpoint", EndpointChange::Update { url, topics, headers })
+    };
+    change.apply(store, person, endpoint).await
 }
 
 /// Parses the grace period of a rotation, or returns the default if none is given.
@@ -268,22 +300,51 @@ pub fn parse_grace(grace: Option<&str>) -> Result<Duration, OperationError> {
     outboxd_base::toml_reader::parse_duration(grace).ok_or_else(invalid)
 }
 
-/// Replaces the secret, and returns the new one. During `grace`, requests are also signed with the
-/// previous secret.
+/// A request to replace an endpoint's secret.
+pub struct Rotation {
+    /// The secret to import. By default, one is generated.
+    pub secret: Option<String>,
+    /// How long requests are also signed with the replaced secret.
+    pub grace: Duration,
+    /// Rotates even during the grace period of an earlier rotation.
+    pub force: bool,
+}
+
+impl Rotation {
+    /// Whether it would unintentionally end a secret that the customer may still use, as a repeated
+    /// request would. Without a grace period, the operator means to end every earlier secret.
+    pub fn cuts_grace_short(&self, endpoint: &Endpoint) -> bool {
+        endpoint.previous_secret_expires_at_ms.is_some() && !self.force && !self.grace.is_zero()
+    }
+}
+
+/// Replaces the secret, and returns the new one. Importing the current secret changes nothing.
 pub async fn rotate(
     store: &dyn OutboxAdmin,
     person: &Person,
     endpoint: &Endpoint,
-    secret: Option<String>,
-    grace: Duration,
-) -> Result<String, OperationError> {
-    let secret = secret.unwrap_or_else(new_endpoint_secret);
+    rotation: &Rotation,
+) -> Result<(String, Changed), OperationError> {
+    let secret = rotation.secret.clone().unwrap_or_else(new_endpoint_secret);
+    let grace = rotation.grace;
     require_valid(rules::check_secret(&secret).and(rules::check_grace(grace)))?;
-    let detail = format!(": grace period of {} s", grace.as_secs());
-    let rotation = EndpointChange::Rotate { secret: secret.clone(), grace };
-    change_and_audit(store, person, endpoint, "rotate-endpoint", &detail, rotation)
-        .await
-        .map(|()| secret)
+    if with_secrets(store, &endpoint.id).await?.secrets.first() == Some(&secret) {
+        return Ok((secret, Changed::No));
+    }
+    if rotation.cuts_grace_short(endpoint) {
+        return Err(OperationError::Conflict(format!(
+            "the secret was already rotated, and the previous one signs until {}; to rotate again and end it now, pass --force, or \"force\" in the API",
+            moment(endpoint.previous_secret_expires_at_ms.unwrap_or_default())
+        )));
+    }
+    let rotate = EndpointChange::Rotate { secret: secret.clone(), grace };
+    let change = AuditedChange {
+        detail: format!(": grace period of {} s", grace.as_secs()),
+        if_changed: IfChanged::Refuse,
+        ..AuditedChange::new("rotate-endpoint", rotate)
+    };
+    change.apply(store, person, endpoint).await?;
+    Ok((secret, Changed::Yes))
 }
 
 pub async fn disable(
@@ -295,15 +356,11 @@ pub async fn disable(
     let reason = reason.unwrap_or("manual");
     require_valid(check_text("the reason", reason))?;
     let disabling = EndpointChange::Disable { reason: reason.into() };
-    change_and_audit(
-        store,
-        person,
-        endpoint,
-        "disable-endpoint",
-        &format!(": {reason:?}"),
-        disabling,
-    )
-    .await
+    let change = AuditedChange {
+        detail: format!(": {reason:?}"),
+        ..AuditedChange::new("disable-endpoint", disabling)
+    };
+    change.apply(store, person, endpoint).await
 }
 
 pub async fn enable(
@@ -311,9 +368,11 @@ pub async fn enable(
     person: &Person,
     endpoint: &Endpoint,
 ) -> Result<(), OperationError> {
-    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable)
-        .await?;
-    Ok(close_circuit_breaker(store, endpoint).await?)
+    let change = AuditedChange {
+        resume_in: topics_with_keys(store).await?,
+        ..AuditedChange::new("enable-endpoint", EndpointChange::Enable)
+    };
+    change.apply(store, person, endpoint).await
 }
 
 /// The result of [`resend`].
@@ -343,7 +402,8 @@ pub async fn resend(
     if endpoint.state == EndpointState::Disabled {
         wait_for_attempts(store, endpoint).await?;
     }
-    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable)
+    AuditedChange::new("enable-endpoint", EndpointChange::Enable)
+        .apply(store, person, endpoint)
         .await?;
 
     // The resend is a replay of the endpoint's dead letters and waiting retries.
@@ -365,7 +425,10 @@ pub async fn resend(
     // redrive it, and later events must not overtake it.
     let blockers = store.listed(&blocker_ids, Extent::CAUSES).await?;
     for blocker in blockers.into_iter().filter(|message| !is_in_doubt(&message.summary)) {
-        person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
+        if let Ok(id) = blocker.summary.id.parse() {
+            let topic = &blocker.summary.topic;
+            keys::skip(store, person, topic, &endpoint.id, Some(MessageId(id))).await?;
+        }
     }
     // In ordered topics, this also ends the pause from above.
     close_circuit_breaker(store, endpoint).await?;
@@ -379,8 +442,7 @@ async fn blockers_not_resent(
     endpoint: &Endpoint,
     resent: &[MessageId],
 ) -> Result<Vec<MessageId>, OutboxError> {
-    let mut topics = store.ordered_topics().await?;
-    topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
+    let topics = topics_with_keys(store).await?;
     let mut blockers = Vec::new();
     if !topics.is_empty() {
         let search = Search {
@@ -410,7 +472,9 @@ pub async fn delete(
     person: &Person,
     endpoint: &Endpoint,
 ) -> Result<(), OperationError> {
-    change_and_audit(store, person, endpoint, "delete-endpoint", "", EndpointChange::Delete).await
+    AuditedChange::new("delete-endpoint", EndpointChange::Delete)
+        .apply(store, person, endpoint)
+        .await
 }
 
 /// Publishes a test event, and returns its ID.
@@ -419,40 +483,61 @@ pub async fn send_test_event(
     person: &Person,
     endpoint: &Endpoint,
 ) -> Result<MessageId, OperationError> {
-    if endpoint.state == EndpointState::Disabled {
-        return Err(OperationError::Invalid(rules::TEST_WHILE_DISABLED.into()));
-    }
-    let mut id = None;
-    let send = async {
-        id = store.send_test_event(&endpoint.id).await?;
-        Ok(Done { changed: id.is_some().into(), more: false })
-    };
+    let event = &endpoint.test_event().map_err(to_operation_error)?;
+    let id = MessageId(Uuid::now_v7());
+    let what = audit_name(&endpoint.id, &endpoint.tenant);
     person
-        .changes(store, "test-endpoint", &audit_name(&endpoint.id, &endpoint.tenant), send)
-        .await
-        .map_err(to_operation_error)?;
-    id.ok_or_else(|| not_found(&endpoint.id))
+        .applies(store, "test-endpoint", &what, OperatorChange::PublishTestEvent { id, event })
+        .await?;
+    Ok(id)
 }
 
-/// Applies a change, and records it in the audit log. Callers validate their input first, because a
-/// change that fails stays in the audit log with an unknown result.
-async fn change_and_audit(
-    store: &dyn OutboxAdmin,
-    person: &Person,
-    endpoint: &Endpoint,
-    action: &str,
-    detail: &str,
+/// A change of an endpoint, and what its transaction does besides.
+struct AuditedChange {
     change: EndpointChange,
-) -> Result<(), OperationError> {
-    let what = audit_name(&endpoint.id, &endpoint.tenant) + detail;
-    let changing = async {
-        Ok(Done {
-            changed: store.change_endpoint(&endpoint.id, &change).await?.into(),
-            more: false,
-        })
-    };
-    let done = person.changes(store, action, &what, changing).await.map_err(to_operation_error)?;
-    if done.changed > 0 { Ok(()) } else { Err(not_found(&endpoint.id)) }
+    /// Its name in the audit log.
+    action: &'static str,
+    /// What follows the endpoint's name in the audit log.
+    detail: String,
+    if_changed: IfChanged,
+    /// The topics in which it closes the endpoint's circuit breaker.
+    resume_in: Vec<String>,
+}
+
+impl AuditedChange {
+    fn new(action: &'static str, change: EndpointChange) -> AuditedChange {
+        let if_changed = IfChanged::Apply;
+        AuditedChange { change, action, detail: String::new(), if_changed, resume_in: Vec::new() }
+    }
+
+    async fn apply(
+        &self,
+        store: &dyn OutboxAdmin,
+        person: &Person,
+        Endpoint { id, tenant, updated_at_ms, .. }: &Endpoint,
+    ) -> Result<(), OperationError> {
+        let change = OperatorChange::Endpoint {
+            id,
+            updated_at_ms: (self.if_changed == IfChanged::Refuse).then_some(*updated_at_ms),
+            change: &self.change,
+            resume_in: &self.resume_in,
+        };
+        let what = audit_name(id, tenant) + &self.detail;
+        match person.applies(store, self.action, &what, change).await.map_err(to_operation_error)? {
+            Changed::Yes => Ok(()),
+            Changed::No if store.endpoint(id).await?.is_none() => Err(not_found(id)),
+            Changed::No => Err(OperationError::Conflict(format!(
+                "endpoint {id:?} was changed at the same time; check it, and try again"
+            ))),
+        }
+    }
+}
+
+/// Returns the topics in which endpoints are keys.
+async fn topics_with_keys(store: &dyn OutboxAdmin) -> Result<Vec<String>, OutboxError> {
+    let mut topics = store.ordered_topics().await?;
+    topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
+    Ok(topics)
 }
 
 /// Ends the pause of the endpoint's circuit breaker, so that a repaired endpoint is tried at once.
@@ -460,10 +545,8 @@ pub(crate) async fn close_circuit_breaker(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
 ) -> Result<(), OutboxError> {
-    for topic in store.ordered_topics().await? {
-        if CopyTopic::is_for_endpoints(&topic) {
-            store.resume_key(&topic, &endpoint.id).await?;
-        }
+    for topic in topics_with_keys(store).await? {
+        store.resume_key(&topic, &endpoint.id).await?;
     }
     Ok(())
 }
@@ -537,10 +620,6 @@ fn require_valid(result: Result<(), String>) -> Result<(), OperationError> {
 
 /// The store reports invalid input as `Refused`. That is the caller's mistake, and not a database
 /// failure.
-fn to_operation_error(failure: ChangeError) -> OperationError {
-    if failure.error.is_refused() {
-        OperationError::Invalid(failure.error.reason())
-    } else {
-        failure.into()
-    }
+fn to_operation_error(error: OutboxError) -> OperationError {
+    if error.is_refused() { OperationError::Invalid(error.reason()) } else { error.into() }
 }

@@ -7,11 +7,11 @@
 
 use outboxd_core::State;
 use outboxd_store::{
-    EndpointChange, EndpointFilter, EndpointState, MessageFilter, OutboxAdmin, OutboxError, Period,
-    Search, Selection,
+    EndpointChange, EndpointFilter, EndpointState, MessageFilter, OperatorChange, OutboxAdmin,
+    OutboxError, Period, Search, Selection,
 };
 
-use super::bulk::{self, Change, ChangeError};
+use super::bulk::{self, Change, ChangeError, Done};
 use super::find;
 
 /// The longest name of an environment. Characters.
@@ -156,7 +156,13 @@ pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, OutboxErr
     loop {
         let mut page = store.list_endpoints(&enabled, after.as_deref(), bulk::BATCH).await?;
         for endpoint in &page {
-            count += u64::from(store.change_endpoint(&endpoint.id, &disable).await?);
+            let change = OperatorChange::Endpoint {
+                id: &endpoint.id,
+                updated_at_ms: None,
+                change: &disable,
+                resume_in: &[],
+            };
+            count += Done::from(store.apply(change, None).await?).changed;
         }
         let Some(last) = page.pop() else { return Ok(count) };
         after = Some(last.id);

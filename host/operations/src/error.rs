@@ -9,6 +9,8 @@ pub enum OperationError {
     /// The request is invalid. The message says how to fix it.
     Invalid(String),
     NotFound(String),
+    /// The request is valid, but not for the current state. It may be a repeat, or out of date.
+    Conflict(String),
     Store(ChangeError),
 }
 

@@ -36,6 +36,7 @@ pub mod filter;
 pub mod find;
 mod follow_ups;
 pub mod format;
+pub mod keys;
 mod linked;
 pub mod merged;
 pub mod message_context;

@@ -3,7 +3,7 @@
 
 use outboxd_base::input::without_bom;
 use outboxd_core::{MessageId, binary};
-use outboxd_store::{MessageDetail, OutboxAdmin, OutboxError};
+use outboxd_store::{Changed, MessageDetail, OperatorChange, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
@@ -60,10 +60,11 @@ pub async fn repair(
     let stored = stored_form(&message, payload, store.payload_bytes_max())
         .map_err(OperationError::Invalid)?;
     let warnings = warnings(store, id).await?;
-    let change = async { Ok(store.repair(id, &stored).await?.into()) };
-    // `changes` runs the change, and writes its entry in the audit log.
-    let done = person.changes(store, "repair", &format!("the payload of {id}"), change).await?;
-    if done.changed == 0 { Err(not_dead(id)) } else { Ok(Repaired { warnings }) }
+    let change = OperatorChange::Repair { id, payload: &stored };
+    match person.applies(store, "repair", &format!("the payload of {id}"), change).await? {
+        Changed::Yes => Ok(Repaired { warnings }),
+        Changed::No => Err(not_dead(id)),
+    }
 }
 
 /// Validates a new payload, and encodes it as the outbox stores it.

@@ -220,6 +220,9 @@ pub enum KeysCommand {
         /// Keys, as shown by "outboxd keys"
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
+        /// Skip only this dead letter. A second skip of a key within a minute requires it
+        #[arg(long, value_name = "ID")]
+        message: Option<uuid::Uuid>,
     },
     /// End a key's pause or backoff delay. For a paused topic, use "outboxd resume"
     Resume {

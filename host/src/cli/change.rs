@@ -311,7 +311,7 @@ pub async fn for_message_ids(
 pub fn command_error(error: OperationError) -> anyhow::Error {
     match error {
         OperationError::Invalid(why) => WrongSettings::one(why),
-        OperationError::NotFound(why) => anyhow!(why),
+        OperationError::NotFound(why) | OperationError::Conflict(why) => anyhow!(why),
         OperationError::Store(error) => error.into(),
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use outboxd_admin::operations::act::{RATE_DEFAULT, spacing};
-use outboxd_admin::operations::endpoints::{self, Update};
+use outboxd_admin::operations::endpoints::{self, IfChanged, Rotation, Update};
 use outboxd_admin::operations::format::{counted, describe_in_doubt_skipped};
 use outboxd_base::input;
-use outboxd_store::{Endpoint, OutboxAdmin};
+use outboxd_store::{Changed, Endpoint, OutboxAdmin};
 use serde_json::json;
 
 use super::change::{self, Effect, command_error};
@@ -60,6 +60,10 @@ pub enum EndpointsCommand {
         /// How long the previous secret also signs. Use 0s if it has leaked [default: 24h]
         #[arg(long, value_name = "TIME")]
         grace: Option<String>,
+        /// Rotate during the grace period of an earlier rotation, whose old secret then stops
+        /// signing
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         secret: Secret,
     },
@@ -209,17 +213,22 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
                 // An empty map removes the headers, whereas `None` would keep them.
                 update.headers.get_or_insert_default();
             }
-            endpoints::update(store, &operator, &endpoint, update).await.map_err(command_error)?;
+            endpoints::update(store, &operator, &endpoint, update, IfChanged::Apply)
+                .await
+                .map_err(command_error)?;
             report(&endpoint, "is updated");
         }
-        EndpointsCommand::Rotate { endpoint, grace, secret: secret_options } => {
+        EndpointsCommand::Rotate { endpoint, grace, force, secret: secret_options } => {
             let grace = endpoints::parse_grace(grace.as_deref()).map_err(command_error)?;
-            let imported_secret = secret_options.read()?;
+            let rotation = Rotation { secret: secret_options.read()?, grace, force };
             let endpoint = endpoint.find(store).await?;
-            let signing_secret =
-                endpoints::rotate(store, &operator, &endpoint, imported_secret, grace)
+            let (signing_secret, changed) =
+                endpoints::rotate(store, &operator, &endpoint, &rotation)
                     .await
                     .map_err(command_error)?;
+            if changed == Changed::No {
+                output::note("that is already the endpoint's secret, so nothing was changed");
+            }
             secret_options.print(&endpoint.id, &signing_secret)?;
         }
         EndpointsCommand::Disable { endpoint, reason } => {

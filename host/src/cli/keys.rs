@@ -1,8 +1,9 @@
 //! `outboxd keys`: lists, skips and resumes the keys of topics that are ordered or limited by key.
 
 use anyhow::bail;
-use outboxd_admin::operations::actor::Switch;
 use outboxd_admin::operations::endpoints::tenants_of_keys;
+use outboxd_admin::operations::{self, OperationError};
+use outboxd_core::MessageId;
 use outboxd_store::{Changed, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary};
 
 use super::args::{KeysArgs, KeysCommand};
@@ -14,28 +15,10 @@ use super::{output, user};
 
 pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     match args.command {
-        Some(KeysCommand::Skip { topic, keys }) => {
-            return change_keys(
-                global,
-                &topic,
-                &keys,
-                Switch::Skip,
-                "is unblocked; the dead letter stays dead",
-                "is not blocked",
-            )
-            .await;
+        Some(KeysCommand::Skip { topic, keys, message }) => {
+            return skip(global, &topic, &keys, message.map(MessageId)).await;
         }
-        Some(KeysCommand::Resume { topic, keys }) => {
-            return change_keys(
-                global,
-                &topic,
-                &keys,
-                Switch::ResumeKey,
-                "is resumed",
-                "is neither paused nor waiting",
-            )
-            .await;
-        }
+        Some(KeysCommand::Resume { topic, keys }) => return resume(global, &topic, &keys).await,
         None => {}
     }
     let state = args.state.as_deref().map(parse_argument::<KeyState>).transpose()?;
@@ -61,23 +44,39 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     output::named_list("keys", keys, args.limit, args.json, &header, row)
 }
 
-/// Skips or resumes each key, and fails at the end if any of them was not changed. `if_changed` and
-/// `if_unchanged` complete the sentence that is printed about a key.
-async fn change_keys<'a>(
+/// Skips each key, and fails at the end if any of them was not changed.
+async fn skip(
     global: &Global,
     topic: &str,
-    keys: &'a [String],
-    action: fn(&'a str) -> Switch<'a>,
-    if_changed: &str,
-    if_unchanged: &str,
+    keys: &[String],
+    expected: Option<MessageId>,
 ) -> anyhow::Result<()> {
+    let store = change::open_store(global, Effect::Reversible).await?.admin;
+    let by_expected = expected.map(|id| format!(" by {id}")).unwrap_or_default();
+    let mut failures = Vec::new();
+    for key in keys {
+        let name = format!("key {key:?} of topic {topic:?}");
+        match operations::keys::skip(&*store, &user::operator(), topic, key, expected).await {
+            Ok(Some(id)) => {
+                output::line(format!("{name} is unblocked; the dead letter {id} stays dead"))
+            }
+            Ok(None) => failures.push(format!("{name} is not blocked{by_expected}")),
+            Err(OperationError::Conflict(why)) => failures.push(why),
+            Err(error) => return Err(change::command_error(error)),
+        }
+    }
+    if failures.is_empty() { Ok(()) } else { bail!(failures.join("; ")) }
+}
+
+/// Resumes each key, and fails at the end if any of them was not changed.
+async fn resume(global: &Global, topic: &str, keys: &[String]) -> anyhow::Result<()> {
     let store = change::open_store(global, Effect::Reversible).await?.admin;
     let mut failures = Vec::new();
     for key in keys {
-        // `switches` makes the change, and records it in the audit log.
-        match user::operator().switches(&*store, topic, action(key)).await? {
-            Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {if_changed}")),
-            Changed::No => failures.push(format!("key {key:?} of topic {topic:?} {if_unchanged}")),
+        let name = format!("key {key:?} of topic {topic:?}");
+        match operations::keys::resume(&*store, &user::operator(), topic, key).await? {
+            Changed::Yes => output::line(format!("{name} is resumed")),
+            Changed::No => failures.push(format!("{name} is neither paused nor waiting")),
         }
     }
     if failures.is_empty() { Ok(()) } else { bail!(failures.join("; ")) }

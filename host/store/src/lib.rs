@@ -56,6 +56,7 @@ pub mod wake;
 
 pub use admin::contents::{FinishedMessage, OutboxContents, Remnant};
 pub use admin::delivered_summary::Kept;
+pub use admin::operator_changes::{OperatorChange, OutboxChanges};
 pub use admin::progress::{Event, Fact, FailedMessage, Progress};
 pub use admin::recipient_search::{Copies, RecipientSearch};
 pub use admin::records::{
@@ -63,6 +64,7 @@ pub use admin::records::{
 };
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
+pub use admin::submissions::{OutboxSubmissions, Submission};
 pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};
 pub use admin::whole_words::contains_whole_words;
 pub use admin::{
@@ -77,7 +79,7 @@ pub use doctor::{Finding, Verdict, examine};
 pub use due::{Due, DueTopic};
 pub use endpoints::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
-    NewEndpoint, OutboxEndpoints, new_endpoint_secret,
+    NewEndpoint, OutboxEndpoints, new_endpoint_id, new_endpoint_secret,
 };
 pub use error::{ErrorCause, ErrorClass, OutboxError};
 pub use migrate::{

@@ -164,7 +164,7 @@ macro_rules! with_common_names {
             "sql/replay": replay_facts oldest_delivery insert_replay_copies;
             "sql/endpoints": list_endpoints endpoints_of_tenants endpoints_with_secrets
                 endpoints_to_resume endpoint_deliveries endpoint_counts failing_tenants
-                add_endpoint update_endpoint
+                add_endpoint lock_endpoint update_endpoint
                 rotate_endpoint_secret record_endpoint_health publish_endpoint_message;
             "sql/schedules": list_schedules register_schedule publish_tick;
             "sql/shared_limits": read_limit;

@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey};
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     MessageDetail, MessageFilter, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret,
 };

@@ -8,6 +8,7 @@ use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
 use outboxd_fakes::Shortcuts as _;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointFilter, EndpointState, MessageFilter, NewEndpoint,
     new_endpoint_secret,

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     EndpointChange, EndpointTarget, NewEndpoint, OutboxError, StoreOptions, new_endpoint_secret,
 };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::Draft;
+use outboxd_fakes::Unaudited as _;
 use outboxd_store::{EndpointChange, Feature, StoreOptions, examine_for, migrate};
 
 use super::{By, PAGE, add, lines, new_endpoint};

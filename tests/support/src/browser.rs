@@ -134,6 +134,20 @@ impl Browser {
         }
     }
 
+    /// Goes back, and waits until the earlier page is loaded or restored.
+    pub fn back(&mut self) {
+        let seen = self.events.len();
+        self.evaluate("history.back()");
+        let has_arrived = |event: &Value| {
+            event["method"] == "Page.loadEventFired"
+                || event["params"]["type"] == "BackForwardCacheRestore"
+        };
+        while !self.events[seen..].iter().any(has_arrived) {
+            let event = self.read();
+            self.events.push(event);
+        }
+    }
+
     /// The value of a JavaScript expression in the page.
     pub fn evaluate(&mut self, expression: &str) -> Value {
         let parameters =

@@ -56,7 +56,7 @@ const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 
 /// The errors that every operation can return: status, name, media types and description.
-const ERRORS: [(&str, &str, &[&str], &str); 9] = [
+const ERRORS: [(&str, &str, &[&str], &str); 10] = [
     ("400", "BadRequest", &[JSON], "A parameter or the body is invalid or not supported."),
     ("401", "Unauthorized", &[TEXT], "The token is missing or wrong."),
     (
@@ -67,6 +67,7 @@ const ERRORS: [(&str, &str, &[&str], &str); 9] = [
     ),
     ("404", "NotFound", &[JSON], "The message, the endpoint or the action does not exist."),
     ("408", "RequestTimeout", &[TEXT], "The body arrived too slowly."),
+    ("409", "Conflict", &[JSON], "The request seems to repeat a rotation or a skip."),
     ("413", "ContentTooLarge", &[TEXT], "The body is too large."),
     ("429", "TooManyRequests", &[TEXT], "Too many wrong tokens came from this address."),
     ("500", "DatabaseError", &[JSON], "The database rejected a statement."),

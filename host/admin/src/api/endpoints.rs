@@ -19,7 +19,9 @@ use crate::Admin;
 use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
-use crate::operations::endpoints::{self, DeliveryPage, EndpointPage, Update, parse_grace};
+use crate::operations::endpoints::{
+    self, DeliveryPage, EndpointPage, IfChanged, Rotation, Update, parse_grace,
+};
 use crate::operations::selected::is_zero;
 use crate::query::parse_id;
 use crate::replays::parse_rate;
@@ -175,7 +177,14 @@ pub async fn update_endpoint(
     request: Body<UpdateEndpointRequest>,
 ) -> Result<Json<Endpoint>, RequestError> {
     let Json(UpdateEndpointRequest { url, topics, headers }) = request?;
-    endpoints::update(&*admin.store, &operator, &endpoint, Update { url, topics, headers }).await?;
+    endpoints::update(
+        &*admin.store,
+        &operator,
+        &endpoint,
+        Update { url, topics, headers },
+        IfChanged::Apply,
+    )
+    .await?;
     Ok(Json(reload(&admin, &endpoint).await?))
 }
 
@@ -187,9 +196,15 @@ pub struct RotateEndpointRequest {
     grace: Option<String>,
     /// An existing `whsec_…` secret to import. By default, one is generated.
     secret: Option<String>,
+    /// Rotates during the grace period of an earlier rotation, whose old secret then stops signing.
+    #[serde(default)]
+    force: bool,
 }
 
 /// Rotate an endpoint's secret
+///
+/// During the grace period of an earlier rotation, it responds with 409 unless you set `force` or a
+/// `grace` of `0s`. To make the request safe to retry, pass your own `secret`.
 #[utoipa::path(post, path = "/endpoints/{id}/rotate", tag = "endpoints", params(EndpointId, TenantCheck), request_body = RotateEndpointRequest, responses((status = OK, description = "The new secret.", body = EndpointSecret)))]
 pub async fn rotate_endpoint(
     State(admin): State<Admin>,
@@ -197,15 +212,9 @@ pub async fn rotate_endpoint(
     RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<RotateEndpointRequest>,
 ) -> Result<Json<EndpointSecret>, RequestError> {
-    let Json(RotateEndpointRequest { grace, secret }) = request?;
-    let secret = endpoints::rotate(
-        &*admin.store,
-        &operator,
-        &endpoint,
-        secret,
-        parse_grace(grace.as_deref())?,
-    )
-    .await?;
+    let Json(RotateEndpointRequest { grace, secret, force }) = request?;
+    let rotation = Rotation { secret, grace: parse_grace(grace.as_deref())?, force };
+    let (secret, _) = endpoints::rotate(&*admin.store, &operator, &endpoint, &rotation).await?;
     Ok(Json(EndpointSecret { id: endpoint.id, secret }))
 }
 

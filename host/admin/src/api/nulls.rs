@@ -11,7 +11,7 @@ use utoipa_axum::router::UtoipaMethodRouter;
 use crate::Admin;
 use crate::error::RequestError;
 
-const FIELDS: [&str; 5] = ["tenant", "endpoint", "subscriber", "topic", "reason"];
+const FIELDS: [&str; 6] = ["message", "tenant", "endpoint", "subscriber", "topic", "reason"];
 
 pub fn checked((schemas, paths, route): UtoipaMethodRouter<Admin>) -> UtoipaMethodRouter<Admin> {
     (schemas, paths, route.route_layer(from_fn(check)))

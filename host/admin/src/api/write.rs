@@ -16,6 +16,7 @@ use crate::operations::act::Action;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::selected::{Caveats, is_zero};
+use crate::query::parse_id;
 
 /// What an action would do.
 #[derive(Serialize, ToSchema)]
@@ -147,12 +148,17 @@ pub async fn act_on_plugin(
 pub struct KeyRequest {
     topic: String,
     key: String,
+    /// For `skip`: the ID of the dead letter, which is the key's `head`. No other is skipped.
+    message: Option<String>,
 }
 
 /// Let a blocked or paused key continue
 ///
 /// `skip` continues past the dead letter that blocks the key. `resume-key` ends the key's pause or
 /// backoff delay.
+///
+/// Pass `message` to make a skip safe to retry. Without it, a second skip of a key within a minute
+/// responds with 409.
 #[utoipa::path(
     post,
     path = "/keys/actions/{action}",
@@ -169,5 +175,7 @@ pub async fn act_on_key(
 ) -> Result<Json<Done>, RequestError> {
     let Path(action) = action?;
     let Json(request) = request?;
-    actions::act_on_key(&admin, &operator, action, &request.topic, &request.key).await.map(Json)
+    let KeyRequest { topic, key, message } = &request;
+    let message = message.as_deref().map(parse_id).transpose()?;
+    actions::act_on_key(&admin, &operator, action, topic, key, message).await.map(Json)
 }

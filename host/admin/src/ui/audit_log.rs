@@ -33,7 +33,7 @@ pub async fn show(State(admin): State<Admin>) -> PageResult {
         }
         @if changes.len() > LIMIT { p { "There are older changes. " code { "outboxd changes --limit N" } " lists them." } }
     };
-    Ok(Page::new("Audit log", body))
+    Ok(Page::new("Audit log", body).live())
 }
 
 /// Shows one change. `outbox` is set in a list that covers several outboxes.

@@ -11,7 +11,7 @@ pub fn section(brokers: &[BrokerInfo]) -> Markup {
         @if !brokers.is_empty() {
             section aria-labelledby="brokers" {
                 h2 #brokers { "Brokers" }
-                div #live-brokers data-live { ul.cards { @for broker in brokers { (card(broker)) } } }
+                div #live-brokers { ul.cards { @for broker in brokers { (card(broker)) } } }
             }
         }
     }

@@ -7,8 +7,13 @@
 use maud::{Markup, html};
 
 use super::layout::{hidden, link};
+use crate::form::nonce_field;
 use crate::guard::CSRF_FIELD;
 use crate::prefix::root_of;
+
+/// Marks a query that an operator has typed. A link's values are not trimmed, since a key may
+/// really end with a space.
+pub const TYPED_FIELD: &str = "typed";
 
 tokio::task_local! {
     static CONTEXT: Context;
@@ -55,16 +60,31 @@ pub fn url(url: impl AsRef<str>) -> String {
     relative(&format!("{address}{separator}{}{fragment}", &parameter[1..]))
 }
 
-/// Returns the hidden field that keeps a GET form in the selected outbox. A parameter in the form's
-/// action would be lost, because browsers replace the query with the fields.
-pub fn outbox_field() -> Markup {
-    html! { @if let Some(outbox) = outbox() { (hidden("outbox", &outbox)) } }
+/// Returns the hidden fields of a GET form. One has its values trimmed: see `filters.rs`. The other
+/// keeps it in the selected outbox. A parameter in the form's action would be lost, because
+/// browsers replace the query with the fields.
+pub fn filter_fields() -> Markup {
+    html! { (hidden(TYPED_FIELD, "true")) @if let Some(outbox) = outbox() { (hidden("outbox", &outbox)) } }
 }
 
-/// Returns the hidden field with the CSRF token. It must be the first field of every POST form.
-pub fn csrf_field() -> Markup {
-    let token = CONTEXT.try_with(|context| context.csrf_token.clone()).ok().flatten();
-    html! { @if let Some(token) = token { (hidden(CSRF_FIELD, &token)) } }
+/// Renders a form that posts `content` to `path`. Every POST form is made here.
+pub fn post_form(path: &str, class: &str, content: Markup) -> Markup {
+    post_form_with_id(None, path, class, content)
+}
+
+/// Like [`post_form`], for a form that has controls elsewhere on its page.
+pub fn post_form_with_id(id: Option<&str>, path: &str, class: &str, content: Markup) -> Markup {
+    let csrf_token = CONTEXT.try_with(|context| context.csrf_token.clone()).ok().flatten();
+    html! {
+        // Without `autocomplete`, Back restores ticks by their position, in which another row may
+        // be by then.
+        form id=[id] class=(class) method="post" action=(url(path)) autocomplete="off" {
+            // `guard` requires this to be the first field.
+            @if let Some(token) = csrf_token { (hidden(CSRF_FIELD, &token)) }
+            (nonce_field())
+            (content)
+        }
+    }
 }
 
 fn outbox() -> Option<String> {

@@ -7,10 +7,12 @@ use outboxd_core::MessageId;
 use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, MessageDetail};
 
 use super::attempts::{attempt, preformatted_fact};
-use super::context::{csrf_field, outbox_field, relative, url};
+use super::context::{filter_fields, post_form, relative, url};
 use super::layout::{hidden, link_with, state_tag, text, timestamp};
+use super::shown;
 use crate::Admin;
 use crate::error::RequestError;
+use crate::form::Input;
 use crate::operations::attempts::AttemptRecord;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::endpoints;
@@ -38,38 +40,40 @@ pub async fn success_rate_and_log(
     endpoint: &Endpoint,
     path: &str,
     fields: &Fields,
+    input: &Input,
 ) -> Result<(Markup, Markup), RequestError> {
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
     let newest = endpoints::deliveries(store, endpoint, None, SUCCESS_RATE_SAMPLE).await?;
     let rate = success_rate(&newest.deliveries);
+    let heading = html! { h2 { "Webhooks, newest first" } (filter_form(path, fields, input)) };
+    if input.is_rejected() {
+        return Ok((rate, heading));
+    }
+    let shown_at = shown::time_field(store).await?;
     let LogPage { ids, next, search_extent } = find_page(admin, endpoint, &terms, after).await?;
     let page_link = |after: Option<&str>| link_with(path, &terms, &[("after", after)]);
     let types = admin.event_types();
     let mut rows = Vec::new();
-    // The list refreshes itself while it may change: if it is empty, if an action was just done, or
-    // if a webhook is unfinished.
-    let mut needs_refresh = ids.is_empty() || fields.get("done").is_some();
+    let form_fields = html! { (hidden("id", &endpoint.id)) (shown_at) (hidden("back", &page_link(fields.get("after")))) };
     for id in &ids {
         let id = parse_id(id)?;
         if let Some(message) = store.show(id).await? {
-            needs_refresh |= !matches!(message.summary.state.as_str(), "delivered" | "dead");
             rows.push(row(
                 id,
                 &message,
                 types.of_message(&message),
                 &AttemptRecord::all(&message),
                 endpoint,
-                &page_link(fields.get("after")),
+                &form_fields,
             ));
         }
     }
     let log = html! {
-        h2 { "Webhooks, newest first" }
-        (filter_form(path, fields))
+        (heading)
         @if let Some(extent) = search_extent { p.caveat { (sentence(&extent)) ". Continue with the older webhooks below." } }
-        div #live-deliveries .panel data-live[needs_refresh] {
+        div #live-deliveries .panel {
             @if !rows.is_empty() { ol.rows.log { @for row in rows { (row) } } }
             @else if terms.is_empty() { p.empty { "No webhooks, or retention has deleted them." } }
             @else { p.empty { "No webhooks match." } }
@@ -140,38 +144,36 @@ fn success_rate(newest: &[EndpointDelivery]) -> Markup {
     }
 }
 
-fn filter_form(path: &str, fields: &Fields) -> Markup {
-    let input = |label: &str, name: &str, example: &str| {
-        html! { label { (label) input name=(name) value=(fields.get(name).unwrap_or_default()) placeholder=(example); } }
-    };
+fn filter_form(path: &str, fields: &Fields, input: &Input) -> Markup {
     let states =
         [("delivered", "delivered"), ("pending,processing,held", "waiting"), ("dead", "dead")];
     html! {
         form.filter.panel action=(relative(path)) aria-label="Filter" {
-            (outbox_field())
-            (input("Topic", "topic", "orders.paid"))
-            (input("Header", "header", "type=orders.paid"))
-            (input("Key", "key", ""))
-            (input("Text", "text", "payload.order=7"))
-            (input("Since", "since", "2h or 2026-11-30"))
+            (filter_fields())
+            (input.line("Topic", "topic", "", "orders.paid"))
+            (input.line("Header", "header", "", "type=orders.paid"))
+            (input.line("Key", "key", "", ""))
+            (input.line("Text", "text", "", "payload.order=7"))
+            (input.line("Since", "since", "", "2h or 2026-11-30"))
             label { "State" select name="state" {
                 option value="" { "any" }
                 @for (value, word) in states { option value=(value) selected[fields.get("state") == Some(value)] { (word) } }
             } }
-            label.check { input type="checkbox" name="failed" value="true" checked[fields.get("failed").is_some()]; "Only failed" }
+            (input.checkbox("Only failed", "failed"))
             button { "Show" }
+            (input.error("state")) (input.form_error())
         }
     }
 }
 
-/// Shows one webhook. `back` is the URL that its "Resend" button returns to.
+/// Shows one webhook. `form_fields` are the hidden fields that all "Resend" buttons share.
 fn row(
     id: MessageId,
     message: &MessageDetail,
     event_type: Option<String>,
     records: &[AttemptRecord],
     endpoint: &Endpoint,
-    back: &str,
+    form_fields: &Markup,
 ) -> Markup {
     let summary = &message.summary;
     let copy = CopyInfo::of(message);
@@ -208,13 +210,7 @@ fn row(
             div.side {
                 (timestamp(last_attempt.map_or(summary.created_at_ms, |entry| entry.at_ms)))
                 @if can_resend {
-                    form method="post" action=(url("/do/endpoints/resend-one")) {
-                        (csrf_field())
-                        (hidden("id", &endpoint.id))
-                        (hidden("message", &summary.id))
-                        (hidden("back", back))
-                        button { "Resend" }
-                    }
+                    (post_form("/do/endpoints/resend-one", "", html! { (form_fields) (hidden("message", &summary.id)) button { "Resend" } }))
                 }
             }
         }

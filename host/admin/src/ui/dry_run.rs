@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::{Query, Request, State};
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use super::context::{csrf_field, url};
-use super::forms::SubmittedForm;
+use super::context::{post_form_with_id, url};
 use super::frame::{Page, PageResult};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
 use crate::error::RequestError;
+use crate::form::{self, Input, Mistake};
 use crate::operations::dry_run::{DryRun, ResponseSource, choose, summary, try_with_record};
 use crate::operations::filter::Terms;
 use crate::operations::format::short_id;
@@ -48,20 +48,27 @@ pub async fn show(
 ) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::NAMES, &["file", "accepts"], &CUSTOM_RESPONSE_FIELDS])?;
-    Ok(render_page(&admin, &fields, html! {}).await)
+    Ok(render_page(&admin, &fields, &Input::of(&fields), html! {}).await)
 }
 
-pub async fn run(
-    State(admin): State<Admin>,
-    SubmittedForm { fields, .. }: SubmittedForm,
-) -> PageResult {
+pub async fn run(State(admin): State<Admin>, request: Request) -> PageResult {
+    let fields = form::read(request).await?;
+    let (input, results) = match try_plugin(&admin, &fields).await {
+        Ok(results) => (Input::of(&fields), results),
+        Err(mistake) => (Input::rejected(&fields, mistake)?, html! {}),
+    };
+    Ok(render_page(&admin, &fields, &input, results).await)
+}
+
+/// Runs the dry run, and renders its results.
+async fn try_plugin(admin: &Admin, fields: &Fields) -> Result<Markup, Mistake> {
     let filter = fields.filter(&admin.handlers.routing())?;
     let file = fields.get("file").unwrap_or_default();
-    let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
+    let mut responses = parse_responses(fields)?;
     // The file is loaded into a separate sandbox, whose lock allows one dry run at a time.
     let loaded = admin.candidates.load(file).await;
     let (_sandbox_lock, plugin) =
-        loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
+        loaded.map_err(|why| Mistake::invalid("file")(format!("cannot try {file:?}: {why}")))?;
     // Select the dead letters to try. The extra ID only shows whether more messages match.
     let ids = choose(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
@@ -87,7 +94,7 @@ pub async fn run(
         }
         None => html! {},
     };
-    let results = html! {
+    Ok(html! {
         @if outcomes.is_empty() { p.panel.empty { "No message of this plugin's topics matches." } } @else {
             div.head {
                 h2 { (summary(&outcomes)) }
@@ -98,8 +105,7 @@ pub async fn run(
             @if outcomes.len() < ids.len() { p.caveat { "More messages match. " code { "outboxd plugin try" } " tries any number." } }
             ul.rows.panel { @for run in &runs { (row(run)) } }
         }
-    };
-    Ok(render_page(&admin, &fields, results).await)
+    })
 }
 
 /// Returns the value of [`RESPONSE_MODES`] that applies. The button in [`sample_response_offer`]
@@ -120,7 +126,7 @@ fn has_custom_response(fields: &Fields) -> bool {
     CUSTOM_RESPONSE_FIELDS.iter().any(|name| fields.get(name).is_some())
 }
 
-fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
+fn parse_responses(fields: &Fields) -> Result<ResponseSource, Mistake> {
     let body = match (response_mode(fields), fields.get(BODY_FIELD)) {
         (MODE_RECORDED, _) => return Ok(ResponseSource::Recorded),
         (MODE_DELIVERED, _) => Body::OfDelivered,
@@ -142,9 +148,11 @@ fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
             "the response header {line:?} has no colon; write one \"Name: value\" per line"
         )),
     });
-    let status = status.transpose()?;
-    let headers = headers.collect::<Result<Vec<_>, _>>()?;
-    Simulated::new(status, &headers, body).map(ResponseSource::Assumed)
+    let status = status.transpose().map_err(Mistake::invalid(STATUS_FIELD))?;
+    let headers =
+        headers.collect::<Result<Vec<_>, _>>().map_err(Mistake::invalid(HEADERS_FIELD))?;
+    let simulated = Simulated::new(status, &headers, body).map_err(RequestError::BadRequest)?;
+    Ok(ResponseSource::Assumed(simulated))
 }
 
 /// Says that the plugin may need a response body, and offers to try again with that of a delivered
@@ -161,7 +169,7 @@ fn sample_response_offer(sample: Option<Sample>) -> Markup {
     }
 }
 
-async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
+async fn render_page(admin: &Admin, fields: &Fields, input: &Input, results: Markup) -> Page {
     let files = admin.candidates.files().await;
     let terms = fields.terms();
     let body = html! {
@@ -171,12 +179,11 @@ async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
             "This is a dry run: nothing is sent or changed. Put the fixed plugin into " code { "candidates/" }
             " inside this relay's plugins folder, where it does not receive messages."
         }
-        form #dry-run .filter.panel method="post" action=(url("/try")) {
-            (csrf_field())
+        (post_form_with_id(Some("dry-run"), "/try", "filter panel", html! {
             @for (name, value) in terms.pairs() { (hidden(name, value)) }
             label.wide { "Plugin" select name="file" required {
                 @for file in &files { option value=(file) selected[fields.get("file") == Some(file)] { (file) } }
-            } }
+            } (input.error("file")) }
             label.wide { "Responses" select name="accepts" {
                 @for (value, name) in RESPONSE_MODES { option value=(value) selected[value == response_mode(fields)] { (name) } }
             } }
@@ -184,15 +191,16 @@ async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
             details open[has_custom_response(fields)] {
                 summary { "Custom response" }
                 div.filter {
-                    label { "Status" input name=(STATUS_FIELD) type="number" min="200" max="599" placeholder="200" value=[fields.get(STATUS_FIELD)]; }
-                    label.wide { "Headers" textarea name=(HEADERS_FIELD) rows="4" placeholder="Location: /charges/ch_1" { (fields.get(HEADERS_FIELD).unwrap_or_default()) } }
+                    label { "Status" input name=(STATUS_FIELD) type="number" min="200" max="599" placeholder="200" value=[fields.get(STATUS_FIELD)]; (input.error(STATUS_FIELD)) }
+                    label.wide { "Headers" textarea name=(HEADERS_FIELD) rows="4" placeholder="Location: /charges/ch_1" { (fields.get(HEADERS_FIELD).unwrap_or_default()) } (input.error(HEADERS_FIELD)) }
                     label.wide { "Body" textarea name=(BODY_FIELD) rows="4" placeholder=r#"{"id": "ch_1"}"# { (fields.get(BODY_FIELD).unwrap_or_default()) } }
                 }
             }
-        }
+            (input.form_error())
+        }))
         (results)
     };
-    Page::new("Try a plugin", body)
+    Page::new("Try a plugin", body).with_status_of(input)
 }
 
 fn row(run: &DryRun) -> Markup {

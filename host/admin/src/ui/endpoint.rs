@@ -1,16 +1,17 @@
-//! The page of one endpoint: its settings, its webhooks, and the forms that change it.
+//! The page of one endpoint: its settings, its webhooks, and its actions.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use maud::{Markup, html};
-use outboxd_store::{Endpoint, EndpointState};
+use outboxd_core::{KeyPauseCause, Order, endpoint_rules, endpoint_topic};
+use outboxd_store::{Endpoint, EndpointState, OutboxError};
 
-use super::context::{csrf_field, url};
+use super::context::{post_form, url};
 use super::frame::{Page, PageResult};
 use super::layout::{escape_path_segment, hidden, link, text, timestamp};
-use super::{deliveries, notice};
+use super::{deliveries, filters, notice, plugins, waits};
 use crate::Admin;
-use crate::operations::endpoints;
+use crate::operations::{endpoints, keys};
 use crate::query::Fields;
 
 pub async fn show(
@@ -23,30 +24,81 @@ pub async fn show(
     fields.reject_unknown(&[&["after"], &deliveries::FILTERS, notice::PARAMETERS])?;
     let endpoint = endpoints::find(&*admin.store, &id, None).await?;
     let page_path = path(&endpoint.id);
+    // None of the log's filters names a plugin.
+    let input = filters::input(&fields, &[])?;
     let (rate, log) =
-        deliveries::success_rate_and_log(&admin, &endpoint, &page_path, &fields).await?;
-    let hidden_fields = html! { (hidden("id", &endpoint.id)) (hidden("back", &page_path)) };
+        deliveries::success_rate_and_log(&admin, &endpoint, &page_path, &fields, &input).await?;
+    let obstacles = obstacles(&admin, &endpoint).await?;
+    let buttons = html! {
+        (hidden("id", &endpoint.id))
+        (hidden("back", &page_path))
+        @if endpoint.state == EndpointState::Enabled {
+            a.button href=(url(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))]))) { "Replay…" }
+            button formaction=(url("/do/endpoints/test")) { "Send a test event" }
+            button.harsh formaction=(url("/do/endpoints/disable")) { "Disable" }
+        } @else {
+            button.primary formaction=(url("/do/endpoints/resend")) { "Enable and resend what it missed" }
+            button formaction=(url("/do/endpoints/enable")) { "Enable" }
+        }
+    };
+    let form_link = |path: &str| url(link(path, &[("id", Some(&endpoint.id))]));
     let body = html! {
         div.head {
             h1 { (text(&endpoint.tenant, 255)) " " code { (text(&endpoint.id, 255)) } }
-            form.actions method="post" {
-                (csrf_field())
-                (hidden_fields)
-                @if endpoint.state == EndpointState::Enabled {
-                    a.button href=(url(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))]))) { "Replay…" }
-                    button formaction=(url("/do/endpoints/test")) { "Send a test event" }
-                    button.harsh formaction=(url("/do/endpoints/disable")) { "Disable" }
-                } @else {
-                    button.primary formaction=(url("/do/endpoints/resend")) { "Enable and resend what it missed" }
-                    button formaction=(url("/do/endpoints/enable")) { "Enable" }
-                }
-            }
+            (post_form("/do/endpoints/test", "actions", buttons))
         }
-        section #live-facts .panel.pad data-live aria-label="Details" { (facts(&endpoint, rate)) }
-        div.changes.folds { (forms(&endpoint, &hidden_fields)) }
+        @for obstacle in obstacles { p.caveat { "Its webhooks and test events wait for: " (obstacle) } }
+        section #live-facts .panel.pad aria-label="Details" { (facts(&endpoint, rate)) }
+        div.actions {
+            a.button href=(form_link("/confirm/endpoints/update")) { "Edit…" }
+            a.button href=(form_link("/confirm/endpoints/rotate")) { "Rotate the secret…" }
+            a.button.harsh href=(form_link("/confirm/endpoints/delete")) { "Delete…" }
+        }
         (log)
     };
-    Ok(Page::new("Endpoint", body))
+    Ok(Page::new("Endpoint", body).live().with_status_of(&input))
+}
+
+/// Lists what keeps the endpoint from getting anything now, in the words of `waits.rs`.
+async fn obstacles(admin: &Admin, endpoint: &Endpoint) -> Result<Vec<Markup>, OutboxError> {
+    let mut senders = admin.handlers.routing();
+    senders.retain(|plugin| plugin.tenant.is_some());
+    if senders.is_empty() {
+        return Ok(vec![
+            html! { "A " a href=(url("/#plugins")) { "plugin" } " with " code { "endpoints" } " in its manifest. This relay has none." },
+        ]);
+    }
+    let paused_plugins = plugins::paused_names(admin).await;
+    let is_paused = |topic: &str| {
+        admin.snapshot.load().topics.iter().any(|stats| stats.paused && stats.topic == topic)
+    };
+    let mut obstacles = Vec::new();
+    for sender in senders {
+        let topic = endpoint_topic(&sender.plugin);
+        if paused_plugins.contains(&sender.plugin)
+            || is_paused(&topic)
+            || is_paused(endpoint_rules::TEST_TOPIC)
+        {
+            obstacles.push(html! { "An operator to resume the plugin " a href=(url(plugins::path(&sender.plugin))) { (text(&sender.plugin, 100)) } " or its topic." });
+        }
+        let pause = admin.store.key_wait(&topic, &endpoint.id).await?.pause;
+        // A rate limit pauses a busy endpoint all the time, and only briefly.
+        if let Some((cause, remaining)) =
+            pause.filter(|(cause, _)| cause != KeyPauseCause::Rate.as_str())
+        {
+            obstacles.push(waits::pause_reason(&topic, &cause, remaining));
+        }
+        let is_ordered = admin
+            .handlers
+            .route(&topic)
+            .is_some_and(|route| matches!(route.order, Order::ByKey { .. }));
+        if is_ordered
+            && let Some(id) = keys::blocking_message(&*admin.store, &topic, &endpoint.id).await?
+        {
+            obstacles.push(html! { "An operator to redrive or skip the " a href=(url(format!("/messages/{id}"))) { "dead letter" } " that blocks its queue." });
+        }
+    }
+    Ok(obstacles)
 }
 
 /// The path of an endpoint's page. An application can choose the ID, so it is escaped.
@@ -79,43 +131,6 @@ fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
             @if let Some(error) = &endpoint.last_error { dt { "last error" } dd { code.error { (text(error, 2000)) } } }
             (time_fact("old secret ends", endpoint.previous_secret_expires_at_ms))
             (time_fact("added", Some(endpoint.created_at_ms)))
-        }
-    }
-}
-
-fn forms(endpoint: &Endpoint, hidden_fields: &Markup) -> Markup {
-    html! {
-        details {
-            summary { "Edit" }
-            form.filter.panel method="post" action=(url("/do/endpoints/update")) autocomplete="off" {
-                (csrf_field())
-                (hidden_fields)
-                label.wide { "New URL" input name="url" placeholder="unchanged if empty"; }
-                label.wide { "Topics, one per line" textarea name="topics" rows="2" { (endpoint.topics.join("\n")) } }
-                label.wide { "New headers, one NAME=VALUE per line" textarea name="headers" rows="2" placeholder="unchanged if empty" {} }
-                button.primary { "Save" }
-                @if !endpoint.header_names.is_empty() { button name="no_headers" value="true" { "Save without headers" } }
-            }
-        }
-        details {
-            summary { "Rotate the secret" }
-            form.filter.panel method="post" action=(url("/do/endpoints/rotate")) autocomplete="off" {
-                (csrf_field())
-                (hidden_fields)
-                label { "The old secret also signs for" input name="grace" value="24h"; }
-                label { "Secret to import" input type="password" name="secret" autocomplete="new-password" placeholder="generated if empty"; }
-                button.primary { "Rotate" }
-            }
-        }
-        details {
-            summary { "Delete" }
-            form.panel.pad method="post" action=(url("/do/endpoints/delete")) {
-                (csrf_field())
-                (hidden("id", &endpoint.id))
-                (hidden("back", &link("/endpoints", &[("tenant", Some(&endpoint.tenant))])))
-                p { "The endpoint receives nothing more, and its secret is lost. You can't undo this." }
-                button.primary.harsh { "Delete the endpoint" }
-            }
         }
     }
 }

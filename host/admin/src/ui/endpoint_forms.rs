@@ -1,35 +1,32 @@
-//! Handles the forms that add and change endpoints. A new secret is shown in the response itself,
-//! because a redirect would put it into a URL.
-
-use std::collections::BTreeMap;
+//! Handles the buttons on an endpoint's page, and confirms its deletion.
 
 use axum::Extension;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
-use maud::html;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use maud::{Markup, html};
 use outboxd_base::times::now_ms;
-use serde::Deserialize;
+use outboxd_store::{Changed, Endpoint, EndpointState};
 
-use super::context::url;
+use super::context::{post_form, url};
 use super::endpoint::path;
-use super::forms::SubmittedForm;
-use super::frame::{ErrorPage, Page};
-use super::layout::text;
+use super::frame::{ErrorPage, Page, PageResult};
+use super::layout::{hidden, link, text};
+use super::{notice, shown};
 use crate::Admin;
 use crate::error::RequestError;
+use crate::form::Outcome;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
-use crate::operations::endpoints::{self, Update, parse_grace};
+use crate::operations::endpoints;
 use crate::operations::replay::{Replay, Request};
 use crate::query::{Fields, parse_id};
 use crate::replays::parse_rate;
 
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Action {
-    Update,
-    Rotate,
+/// The field with the time of the endpoint's last change, when its page was read.
+const VERSION_FIELD: &str = "shown_version";
+
+#[derive(Clone, Copy)]
+pub enum EndpointAction {
     Disable,
     Enable,
     /// Enables and resends.
@@ -40,121 +37,113 @@ pub enum Action {
     Test,
 }
 
-pub async fn add(
+/// Loads the endpoint in the field `id`.
+pub async fn named_in(admin: &Admin, fields: &Fields) -> Result<Endpoint, RequestError> {
+    Ok(endpoints::find(&*admin.store, fields.get("id").unwrap_or_default(), None).await?)
+}
+
+/// Names an endpoint on a page that asks about it, with the hidden fields for [`is_as_shown`].
+pub fn subject(endpoint: &Endpoint) -> Markup {
+    html! {
+        (hidden("id", &endpoint.id))
+        (hidden(VERSION_FIELD, &endpoint.updated_at_ms.to_string()))
+        dl.facts {
+            dt { "tenant" } dd { (text(&endpoint.tenant, 255)) }
+            dt { "endpoint" } dd { code { (text(&endpoint.id, 255)) } }
+            dt { "URL" } dd { code { (text(&endpoint.url, 2100)) } }
+        }
+    }
+}
+
+/// Whether nobody has changed the endpoint since its [`subject`] was rendered.
+pub fn is_as_shown(endpoint: &Endpoint, fields: &Fields) -> bool {
+    fields.get(VERSION_FIELD) == Some(&endpoint.updated_at_ms.to_string())
+}
+
+pub async fn confirm_deletion(
     State(admin): State<Admin>,
-    Extension(operator): Extension<Person>,
-    form: SubmittedForm,
-) -> Result<Page, ErrorPage> {
-    let fields = &form.fields;
-    fields.reject_unknown(&[&["tenant", "url", "topics", "headers", "secret"]])?;
-    let tenant = fields.get("tenant").unwrap_or_default();
-    let secret = fields.get("secret").map(Into::into);
-    let (id, secret) =
-        endpoints::add(&*admin.store, &operator, tenant, parse_update(fields)?, secret).await?;
-    Ok(secret_page("The endpoint was added", &id, &secret))
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
+    let endpoint = named_in(&admin, &fields?.0).await?;
+    let content = html! {
+        h1 { "Delete this endpoint?" }
+        (subject(&endpoint))
+        (hidden("back", &link("/endpoints", &[("tenant", Some(&endpoint.tenant))])))
+        p { "It receives nothing more, its waiting webhooks become dead letters, and its secret is lost. You can't undo this." }
+        div.actions {
+            button.primary.harsh { "Delete the endpoint" }
+            a.button href=(url(path(&endpoint.id))) { "Back" }
+        }
+    };
+    Ok(Page::new("Confirm", post_form("/do/endpoints/delete", "panel pad question", content)))
 }
 
 pub async fn act(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    action: Result<Path<Action>, PathRejection>,
-    form: SubmittedForm,
-) -> Result<Response, ErrorPage> {
-    let Path(action) = action?;
-    let fields = &form.fields;
+    Extension(action): Extension<EndpointAction>,
+    Extension(fields): Extension<Fields>,
+) -> Result<Outcome, ErrorPage> {
     let store = &*admin.store;
-    fields.reject_unknown(&[&[
-        "id",
-        "back",
-        "url",
-        "topics",
-        "headers",
-        "no_headers",
-        "grace",
-        "secret",
-        "message",
-    ]])?;
-    let endpoint = endpoints::find(store, fields.get("id").unwrap_or_default(), None).await?;
-    // The counts for the notice. Most actions change one endpoint, and resends count messages.
-    let mut changed = 1;
-    let mut in_doubt_skipped = 0;
-    match action {
-        Action::Update => {
-            endpoints::update(store, &operator, &endpoint, parse_update(fields)?).await?
+    let endpoint = match named_in(&admin, &fields).await {
+        Err(RequestError::NotFound(_)) if matches!(action, EndpointAction::Delete) => {
+            return Ok(notice::stale());
         }
-        Action::Rotate => {
-            let secret = fields.get("secret").map(Into::into);
-            let grace = parse_grace(fields.get("grace"))?;
-            let secret = endpoints::rotate(store, &operator, &endpoint, secret, grace).await?;
-            return Ok(secret_page("The secret was rotated", &endpoint.id, &secret).into_response());
+        found => found?,
+    };
+    // Each button is shown in only one state.
+    let is_current = match action {
+        EndpointAction::Delete => is_as_shown(&endpoint, &fields),
+        EndpointAction::Enable | EndpointAction::Resend => {
+            endpoint.state == EndpointState::Disabled
         }
-        Action::Disable => endpoints::disable(store, &operator, &endpoint, None).await?,
-        Action::Enable => endpoints::enable(store, &operator, &endpoint).await?,
-        Action::Resend => {
+        EndpointAction::Disable | EndpointAction::ResendOne | EndpointAction::Test => {
+            endpoint.state == EndpointState::Enabled
+        }
+    };
+    if !is_current {
+        return Ok(notice::stale());
+    }
+    let done = |name: &str| notice::of(name, Changed::Yes.into());
+    Ok(match action {
+        EndpointAction::Disable => {
+            endpoints::disable(store, &operator, &endpoint, None).await?;
+            done("disable")
+        }
+        EndpointAction::Enable => {
+            endpoints::enable(store, &operator, &endpoint).await?;
+            done("enable")
+        }
+        EndpointAction::Resend => {
             let default_spacing = parse_rate(None)?;
-            let resent = endpoints::resend(
-                store,
-                &operator,
-                &endpoint,
-                default_spacing,
-                admin.handlers.routing(),
-            )
-            .await?;
-            changed = resent.count;
-            in_doubt_skipped = resent.in_doubt_skipped;
+            let plugins = admin.handlers.routing();
+            let resent =
+                endpoints::resend(store, &operator, &endpoint, default_spacing, plugins).await?;
+            notice::of("resend", Done { changed: resent.count, more: false })
+                .with_count("in_doubt_skipped", resent.in_doubt_skipped)
         }
-        Action::ResendOne => {
-            let ids = vec![parse_id(fields.get("message").unwrap_or_default())?];
+        EndpointAction::ResendOne => {
+            let mut ids = vec![parse_id(fields.get("message").unwrap_or_default())?];
+            shown::retain_unchanged(store, &fields, &mut ids).await?;
+            if ids.is_empty() {
+                return Ok(notice::stale());
+            }
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
             let replay = Replay::new(store, request, admin.handlers.routing(), now_ms()).await?;
             let selection = replay.select(store, 1).await?;
             let ignore_progress = |_: u64| {};
-            changed =
-                replay.carry_out(store, &selection, &operator, &ignore_progress).await?.changed;
+            notice::of(
+                "resend-one",
+                replay.carry_out(store, &selection, &operator, &ignore_progress).await?,
+            )
         }
-        Action::Delete => endpoints::delete(store, &operator, &endpoint).await?,
-        Action::Test => {
-            endpoints::send_test_event(store, &operator, &endpoint).await.map(|_| ())?
+        EndpointAction::Delete => {
+            endpoints::delete(store, &operator, &endpoint).await?;
+            done("delete")
         }
-    }
-    let back = form.redirect_url(Done { changed, more: false })
-        + &super::notice::in_doubt_parameter(in_doubt_skipped);
-    Ok(Redirect::to(&back).into_response())
-}
-
-/// Reads the URL, topics and headers from a form. An empty field changes nothing, and `no_headers`
-/// removes all headers.
-fn parse_update(fields: &Fields) -> Result<Update, RequestError> {
-    let lines = |name: &str| {
-        fields.get(name).map(|text| text.lines().map(str::trim).filter(|line| !line.is_empty()))
-    };
-    // The error does not quote the line, which may be a credential.
-    let header = |line: &str| match line.split_once('=') {
-        Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-        None => {
-            Err(RequestError::BadRequest("write each header on its own line, as NAME=VALUE".into()))
+        EndpointAction::Test => {
+            endpoints::send_test_event(store, &operator, &endpoint).await?;
+            done("test")
         }
-    };
-    let headers: Option<BTreeMap<String, String>> =
-        lines("headers").map(|lines| lines.map(header).collect::<Result<_, _>>()).transpose()?;
-    Ok(Update {
-        url: fields.get("url").map(|url| url.trim().into()),
-        topics: lines("topics").map(endpoints::split_topics),
-        headers: match fields.get("no_headers") {
-            Some(_) => Some(BTreeMap::new()),
-            None => headers.filter(|headers| !headers.is_empty()),
-        },
     })
-}
-
-fn secret_page(headline: &str, id: &str, secret: &str) -> Page {
-    let body = html! {
-        div.panel.pad.question {
-            h1 { (headline) }
-            p { "Copy the signing secret now and give it to your customer. It isn't shown again." }
-            pre #secret tabindex="0" role="region" aria-label="Signing secret" { (text(secret, 200)) }
-            div.actions { a.button.primary href=(url(path(id))) { "Go to the endpoint" } }
-        }
-    };
-    Page::new("Secret", body)
 }

@@ -5,13 +5,14 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_store::Endpoint;
 
-use super::context::{csrf_field, outbox_field, relative, url};
+use super::context::{filter_fields, relative, url};
 use super::endpoint::{health_tag, path};
 use super::frame::{Page, PageResult};
 use super::layout::{link, text, timestamp};
-use super::notice;
+use super::{endpoint_edit, notice};
 use crate::Admin;
-use crate::operations::endpoints;
+use crate::form::{Input, Mistake};
+use crate::operations::endpoints::{self, EndpointPage};
 use crate::query::Fields;
 
 /// Most endpoints on one page.
@@ -26,7 +27,14 @@ pub async fn show(
     let tenant = fields.get("tenant");
     let state = fields.get("state");
     let after = fields.get("after");
-    let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE_SIZE).await?;
+    let listed = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE_SIZE).await;
+    let (found, input) = match listed {
+        Ok(found) => (found, Input::of(&fields)),
+        Err(error) => {
+            let none = EndpointPage { endpoints: Vec::new(), next: None };
+            (none, Input::rejected(&fields, Mistake::of("tenant", error))?)
+        }
+    };
     let page_link = |after: Option<&str>| {
         link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)])
     };
@@ -34,8 +42,8 @@ pub async fn show(
         h1 { "Endpoints" }
         p.hint { "Your customers' webhook endpoints, oldest first." }
         form.filter.panel action=(relative("/endpoints")) aria-label="Filter" {
-            (outbox_field())
-            label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()); }
+            (filter_fields())
+            (input.line("Tenant", "tenant", "", ""))
             label { "State" select name="state" {
                 option value="" { "any" }
                 @for choice in ["enabled", endpoints::FAILING, "disabled"] {
@@ -54,18 +62,10 @@ pub async fn show(
         }
         div.changes {
             h2 { "Add an endpoint" }
-            form.filter.panel method="post" action=(url("/do/endpoints/add")) autocomplete="off" {
-                (csrf_field())
-                label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()) required; }
-                label.wide { "URL" input name="url" placeholder="https://acme.example/hooks" required; }
-                label.wide { "Topics, one per line" textarea name="topics" rows="2" { "*" } }
-                label.wide { "Headers, one NAME=VALUE per line" textarea name="headers" rows="2" {} }
-                label { "Secret to import" input type="password" name="secret" autocomplete="new-password" placeholder="optional"; }
-                button.primary { "Add" }
-            }
+            (endpoint_edit::add_form(tenant.unwrap_or_default(), &Input::default()))
         }
     };
-    Ok(Page::new("Endpoints", body))
+    Ok(Page::new("Endpoints", body).live().with_status_of(&input))
 }
 
 /// Lists the endpoints of the tenant `name`, for the top of a search's results. It shows nothing if

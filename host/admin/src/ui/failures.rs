@@ -59,7 +59,7 @@ pub async fn show(
         }
         @if groups.len() > GROUPS_MAX { p { (groups.len() - GROUPS_MAX) " rarer causes follow. " code { "outboxd failures" } " lists all." } }
     };
-    Ok(Page::new("Failures", body))
+    Ok(Page::new("Failures", body).live())
 }
 
 /// Parses the parameter `at`, which a click on a bar of the chart sets.

@@ -1,97 +1,56 @@
-//! Handles the forms that act on messages, topics, plugins and keys.
-//!
-//! Each handler redirects to the page in the form's field `back`. It adds the result to that URL,
-//! and `notice.rs` shows it there.
+//! Handles the forms that act on messages, topics, plugins and keys. `notice.rs` shows each result
+//! on the page that the form returns to.
 
 use axum::Extension;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Form, FromRequest, Path, Request, State};
-use axum::http::header::ORIGIN;
-use axum::response::Redirect;
+use axum::extract::State;
 
 use super::frame::ErrorPage;
+use super::keys::ChosenKey;
+use super::{notice, shown};
 use crate::Admin;
 use crate::actions::{self, ActionRequest, FilterValue, KeyAction, TopicAction};
-use crate::error::RequestError;
+use crate::form::Outcome;
 use crate::operations::act::{Action, RATE_DEFAULT};
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::filter::Terms;
-use crate::query::Fields;
+use crate::query::{Fields, parse_id};
 
 /// The prefix of the form fields that are search filters. Without it, the filter `id` could not be
 /// told from the `id` of a selected message.
 pub const FILTER_PREFIX: &str = "where.";
 
-/// An extractor for a form that a browser has posted.
-///
-/// It requires the header Origin or Sec-Fetch-Site, whose value `guard` has checked. Browsers send
-/// at least one of them. A request with neither could come from another site.
-pub struct SubmittedForm {
-    pub fields: Fields,
-    /// The last segment of the request's path, such as `redrive`.
-    action: String,
-}
-
-impl FromRequest<Admin> for SubmittedForm {
-    type Rejection = ErrorPage;
-
-    async fn from_request(request: Request, admin: &Admin) -> Result<Self, ErrorPage> {
-        if !request.headers().contains_key(ORIGIN)
-            && !request.headers().contains_key("sec-fetch-site")
-        {
-            let why = "the request has no Origin, as forms of a browser have; programs use /api";
-            return Err(RequestError::BadRequest(why.into()).into());
-        }
-        let action = request.uri().path().rsplit('/').next().unwrap_or_default().into();
-        let Form(fields) = Form::from_request(request, admin).await?;
-        Ok(SubmittedForm { fields, action })
-    }
-}
-
-impl SubmittedForm {
-    /// Returns the URL from the field `back`, with the result as parameters. Anything but a path on
-    /// this server is replaced by `/`.
-    pub fn redirect_url(&self, done: Done) -> String {
-        self.redirect_url_for(&self.action, done)
-    }
-
-    fn redirect_url_for(&self, action: &str, done: Done) -> String {
-        let is_local_path = |path: &&str| {
-            // Browsers read `//host` as another server, and treat a backslash like a slash.
-            let has_only_safe_characters =
-                path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-            path.starts_with('/') && !path.starts_with("//") && has_only_safe_characters
-        };
-        let path = self.fields.get("back").filter(is_local_path).unwrap_or("/");
-        let separator = if path.contains('?') { '&' } else { '?' };
-        format!("{path}{separator}done={action}&changed={}&more={}", done.changed, done.more)
-    }
-}
-
 /// Applies an action, such as a redrive, to the messages that the form names by ID or by filters.
-/// The field `selection` limits it to the messages that a confirmation page has counted.
+/// The field `selection` has the messages that a confirmation page has counted.
 pub async fn act_on_messages(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    action: Result<Path<Action>, PathRejection>,
-    form: SubmittedForm,
-) -> Result<Redirect, ErrorPage> {
-    let Path(action) = action?;
-    let fields = &form.fields;
+    Extension(action): Extension<Action>,
+    Extension(fields): Extension<Fields>,
+) -> Result<Outcome, ErrorPage> {
     let field = |name: &str| fields.get(name).map(str::to_owned);
     let filter_names = Terms::NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
-    let option_names =
-        ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
-    fields.reject_unknown(&[&option_names, &filter_names.each_ref().map(String::as_str)])?;
+    fields.reject_unknown(&[
+        &["id", "all", "rate", "include_expired", "selection", "back"],
+        &[shown::TIME_FIELD, shown::DEAD_FIELD],
+        &filter_names.each_ref().map(String::as_str),
+    ])?;
     let filters = fields.pairs().filter_map(|(name, value)| {
-        let is_filter_without_prefix = matches!(name, "topic" | "reason");
-        let name = if is_filter_without_prefix { name } else { name.strip_prefix(FILTER_PREFIX)? };
-        Some((name.to_owned(), FilterValue::One(value.into())))
+        Some((name.strip_prefix(FILTER_PREFIX)?.to_owned(), FilterValue::One(value.into())))
     });
+    let all = field("all").is_some();
+    let mut row_ids =
+        fields.get_all("id").iter().map(|id| parse_id(id)).collect::<Result<Vec<_>, _>>()?;
+    // The confirmation of ticked messages has no filters, and names them only in its selection.
+    if !all {
+        row_ids.extend(shown::ids_in(fields.get("selection"))?);
+    }
+    if !all && row_ids.is_empty() {
+        return Ok(notice::nothing_ticked());
+    }
     let request = ActionRequest {
-        ids: fields.get_all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
-        all: field("all").is_some(),
+        row_ids,
+        all,
         filters: filters.collect(),
         // The default rate is treated as absent, so the notice gets `spacing_ms` only for another
         // rate.
@@ -102,83 +61,85 @@ pub async fn act_on_messages(
         selection: field("selection"),
         ..ActionRequest::default()
     };
-    let prepared = request.prepare(&admin, action).await?;
+    let mut prepared = request.prepare(&admin, action).await?;
+    shown::retain_unchanged(&*admin.store, &fields, &mut prepared.selected.ids).await?;
     let result = prepared.carry_out(&admin, &operator).await?;
-    let mut back = form.redirect_url(result.done);
+    let mut outcome = notice::of(action.as_str(), result.done)
+        .with_count("skipped", result.skipped)
+        .with_count("expired", result.caveats.expired)
+        .with_count("in_doubt_skipped", result.in_doubt_skipped);
     if request.rate.is_some() {
-        let spacing_ms = u64::try_from(prepared.plan.spacing.as_millis()).unwrap_or(u64::MAX);
-        back += &format!("&spacing_ms={spacing_ms}");
+        outcome = outcome.with("spacing_ms", prepared.plan.spacing.as_millis());
     }
-    if result.skipped > 0 {
-        back += &format!("&skipped={}", result.skipped);
+    // The notice offers to stop this redrive, and no other.
+    if action == Action::Redrive && result.done.changed > 1 {
+        outcome.details = Some(prepared.selected.token());
     }
-    if result.caveats.expired > 0 {
-        back += &format!("&expired={}", result.caveats.expired);
-    }
-    back += &super::notice::in_doubt_parameter(result.in_doubt_skipped);
-    Ok(Redirect::to(&back))
+    Ok(outcome)
 }
 
 pub async fn act_on_topic(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    action: Result<Path<TopicAction>, PathRejection>,
-    form: SubmittedForm,
-) -> Result<Redirect, ErrorPage> {
-    let done = actions::act_on_topic(
-        &admin,
-        &operator,
-        action?.0,
-        form.fields.get("topic").unwrap_or_default(),
-    )
-    .await?;
-    Ok(Redirect::to(&form.redirect_url(done)))
+    Extension(action): Extension<TopicAction>,
+    Extension(fields): Extension<Fields>,
+) -> Result<Outcome, ErrorPage> {
+    let topic = fields.get("topic").unwrap_or_default();
+    let done = actions::act_on_topic(&admin, &operator, action, topic).await?;
+    Ok(notice::of(if action == TopicAction::Pause { "pause" } else { "resume" }, done))
 }
 
 /// Pauses or resumes a plugin. Those are the same actions as for a topic.
 pub async fn act_on_plugin(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    action: Result<Path<TopicAction>, PathRejection>,
-    form: SubmittedForm,
-) -> Result<Redirect, ErrorPage> {
-    let done = actions::act_on_plugin(
-        &admin,
-        &operator,
-        action?.0,
-        form.fields.get("plugin").unwrap_or_default(),
-    )
-    .await?;
-    // The suffix lets the notice tell a plugin's pause from a topic's.
-    Ok(Redirect::to(&form.redirect_url_for(&format!("{}-plugin", form.action), done)))
+    Extension(action): Extension<TopicAction>,
+    Extension(fields): Extension<Fields>,
+) -> Result<Outcome, ErrorPage> {
+    let plugin = fields.get("plugin").unwrap_or_default();
+    let done = actions::act_on_plugin(&admin, &operator, action, plugin).await?;
+    Ok(notice::of(
+        if action == TopicAction::Pause { "pause-plugin" } else { "resume-plugin" },
+        done,
+    ))
 }
 
-/// Acts on the key in the fields `topic` and `key`, and on those in `chosen`. Each value of
-/// `chosen` is a JSON array of a topic and a key.
-pub async fn act_on_key(
+/// Acts on the keys in the field `chosen`. A skip applies only to the dead letters that it names.
+pub async fn act_on_keys(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    action: Result<Path<KeyAction>, PathRejection>,
-    form: SubmittedForm,
-) -> Result<Redirect, ErrorPage> {
-    let Path(action) = action?;
-    let fields = &form.fields;
-    let mut keys: Vec<(String, String)> = fields
-        .get_all("chosen")
-        .iter()
-        .filter_map(|pair| serde_json::from_str(pair).ok())
-        .collect();
-    if let Some(topic) = fields.get("topic") {
-        keys.push((topic.into(), fields.get("key").unwrap_or_default().into()));
-    }
+    Extension(action): Extension<KeyAction>,
+    Extension(fields): Extension<Fields>,
+) -> Result<Outcome, ErrorPage> {
+    let keys = ChosenKey::all_in(&fields);
     if keys.is_empty() {
-        return Err(
-            RequestError::BadRequest("select a key, or name a topic and a key".into()).into()
-        );
+        return Ok(notice::nothing_ticked());
     }
     let mut changed = 0;
-    for (topic, key) in &keys {
-        changed += actions::act_on_key(&admin, &operator, action, topic, key).await?.changed;
+    for ChosenKey { topic, key, dead_letter, was_paused } in keys {
+        let dead_letter = match action {
+            KeyAction::Skip => {
+                let id = dead_letter.and_then(|id| parse_id(&id).ok());
+                let Some(id) = id else { continue };
+                let mut unchanged = vec![id];
+                shown::retain_unchanged(&*admin.store, &fields, &mut unchanged).await?;
+                if unchanged.is_empty() {
+                    continue;
+                }
+                Some(id)
+            }
+            // Once its pause has ended, a resume would cut its head's backoff delay short instead.
+            KeyAction::ResumeKey
+                if was_paused && admin.store.key_wait(&topic, &key).await?.pause.is_none() =>
+            {
+                continue;
+            }
+            KeyAction::ResumeKey => None,
+        };
+        changed += actions::act_on_key(&admin, &operator, action, &topic, &key, dead_letter)
+            .await?
+            .changed;
     }
-    Ok(Redirect::to(&form.redirect_url(Done { changed, more: false })))
+    let name = if action == KeyAction::Skip { "skip" } else { "resume-key" };
+    Ok(notice::of(name, Done { changed, more: false }))
 }

@@ -6,16 +6,19 @@
 
 use axum::Extension;
 use axum::extract::{Query, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::middleware::Next;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, Markup, html};
 
-use super::context::{Context, outbox_field, relative, url};
+use super::context::{Context, filter_fields, relative, url};
+use super::filters::trimmed_url;
 use super::layout::text;
 use super::notice::Notice;
 use crate::error::RequestError;
 use crate::fleet::OutboxScope;
+use crate::form::Input;
 use crate::guard::{Access, Session};
 use crate::{Capturing, RelayInfo};
 
@@ -36,11 +39,24 @@ pub type PageResult = Result<Page, ErrorPage>;
 pub struct Page {
     title: &'static str,
     body: Markup,
+    status: StatusCode,
+    is_live: bool,
 }
 
 impl Page {
     pub fn new(title: &'static str, body: Markup) -> Page {
-        Page { title, body }
+        Page { title, body, status: StatusCode::OK, is_live: false }
+    }
+
+    /// Makes the browser refresh the page, with its forms. Don't use it for a page that asks a
+    /// question, which would change while the operator decides.
+    pub fn live(self) -> Page {
+        Page { is_live: true, ..self }
+    }
+
+    /// Gives the page the status of its form's input. A page with rejected input isn't refreshed.
+    pub fn with_status_of(self, input: &Input) -> Page {
+        Page { status: input.status(), is_live: self.is_live && !input.is_rejected(), ..self }
     }
 
     pub fn of_error(why: &str) -> Page {
@@ -55,7 +71,7 @@ impl Page {
 
 impl IntoResponse for Page {
     fn into_response(self) -> Response {
-        Extension(self).into_response()
+        (self.status, Extension(self)).into_response()
     }
 }
 
@@ -90,6 +106,9 @@ pub async fn render_in_frame(
     let is_capturing = request.extensions().get::<Capturing>().is_some();
     let respond = async {
         let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
+            _ if let Some(trimmed) = trimmed_url(request.uri()) => {
+                (html! {}, Redirect::to(&trimmed).into_response())
+            }
             Ok(Query(notice)) => (notice.render(), next.run(request).await),
             Err(rejection) => (html! {}, ErrorPage::from(rejection).into_response()),
         };
@@ -155,14 +174,14 @@ fn document(
                             }
                         }
                         form role="search" action=(relative("/messages")) {
-                            (outbox_field())
+                            (filter_fields())
                             input #search type="search" name="text" aria-label="Find a message" aria-keyshortcuts="/"
                                 placeholder="Find an ID, key or text";
                         }
                     }
                     p #stale role="alert" {}
                 }
-                main #main tabindex="-1" { (notice) (page.body) }
+                main #main tabindex="-1" data-live[page.is_live] { (notice) (page.body) }
                 footer {
                     @if let Some((database, table)) = database_and_table { (text(database, 300)) " · table " (text(table, 200)) " · " }
                     "outboxd " (relay.version)

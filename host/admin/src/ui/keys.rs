@@ -6,11 +6,12 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
+use serde::{Deserialize, Serialize};
 
-use super::context::{csrf_field, outbox_field, relative, url};
+use super::context::{filter_fields, post_form, post_form_with_id, relative, url};
 use super::frame::{Page, PageResult};
-use super::layout::{hidden, link, text, timestamp};
-use super::notice;
+use super::layout::{hidden, link, select_all, text, timestamp};
+use super::{notice, shown};
 use crate::Admin;
 use crate::operations::endpoints::tenants_of_keys;
 use crate::operations::format::error_with_reason;
@@ -19,6 +20,33 @@ use crate::query::{Fields, KeysQuery};
 /// Most keys on the page.
 const LIMIT: u32 = 100;
 
+/// A key as the list showed it. It is a value of the form field `chosen`.
+#[derive(Deserialize, Serialize)]
+pub struct ChosenKey {
+    pub topic: String,
+    pub key: String,
+    /// The ID of the message that blocked the key.
+    pub dead_letter: Option<String>,
+    #[serde(default)]
+    pub was_paused: bool,
+}
+
+impl ChosenKey {
+    pub fn of(key: &KeySummary) -> ChosenKey {
+        let dead_letter = key.head.clone().filter(|_| key.state == KeyState::Blocked.as_str());
+        let was_paused = key.state == KeyState::Paused.as_str();
+        ChosenKey { topic: key.topic.clone(), key: key.key.clone(), dead_letter, was_paused }
+    }
+
+    pub fn all_in(fields: &Fields) -> Vec<ChosenKey> {
+        fields.get_all("chosen").iter().filter_map(|key| serde_json::from_str(key).ok()).collect()
+    }
+
+    pub fn field_value(&self) -> String {
+        serde_json::json!(self).to_string()
+    }
+}
+
 pub async fn show(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
@@ -26,6 +54,7 @@ pub async fn show(
 ) -> PageResult {
     fields?.reject_unknown(&[&["topic", "state"], notice::PARAMETERS])?;
     let Query(query) = query?;
+    let shown_at = shown::time_field(&*admin.store).await?;
     let keys = admin.store.keys(&query.filter()?, LIMIT + 1).await?;
     let tenants = tenants_of_keys(&*admin.store, &keys).await;
     let back =
@@ -36,26 +65,25 @@ pub async fn show(
         (filter_form(&query))
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
             div.panel {
-                form #chosen .bar .changes method="post" {
-                    (csrf_field())
+                (post_form_with_id(Some("chosen"), "/do/keys/resume-key", "bar changes", html! {
                     (hidden("back", &back))
-                    label.all hidden { input type="checkbox" data-all; " All" }
+                    (select_all())
                     span.hint { "Selected keys:" }
-                    button formaction=(url("/do/keys/resume-key")) { "Resume" }
-                    button formaction=(url("/do/keys/skip")) { "Skip their dead letters" }
-                }
-                ul.rows { @for key in keys.iter().take(LIMIT as usize) { (row(key, tenants.get(&key.key), &back)) } }
+                    button { "Resume" }
+                    button formaction=(url("/confirm/skip")) { "Skip their dead letters…" }
+                }))
+                ul.rows { @for key in keys.iter().take(LIMIT as usize) { (row(key, tenants.get(&key.key), &back, &shown_at)) } }
             }
         }
         @if keys.len() > LIMIT as usize { p { "More than " (LIMIT) " keys match. " code { "outboxd keys --limit N" } " lists more." } }
     };
-    Ok(Page::new("Keys", body))
+    Ok(Page::new("Keys", body).live())
 }
 
 pub fn filter_form(query: &KeysQuery) -> Markup {
     html! {
         form.filter.panel method="get" action=(relative("/keys")) {
-            (outbox_field())
+            (filter_fields())
             label { "State " select name="state" {
                 option value="" { "any" }
                 @for state in KeyState::ALL {
@@ -69,12 +97,12 @@ pub fn filter_form(query: &KeysQuery) -> Markup {
 }
 
 /// Shows one key. If the key is the ID of an endpoint, `tenant` is the endpoint's tenant.
-fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
+fn row(key: &KeySummary, tenant: Option<&String>, back: &str, shown_at: &Markup) -> Markup {
     let is_blocked = key.state == KeyState::Blocked.as_str();
-    let blocking_dead_letter = if is_blocked { key.head.as_ref() } else { None };
+    let chosen = ChosenKey::of(key);
     html! {
         li {
-            input type="checkbox" form="chosen" name="chosen" value=(serde_json::json!([key.topic, key.key]))
+            input type="checkbox" form="chosen" name="chosen" value=(chosen.field_value()) autocomplete="off"
                 aria-label={ "Select " (outboxd_core::one_line(&key.key, 100)) };
             div {
                 a.title href=(url(link("/messages", &[("topic", Some(&key.topic)), ("key", Some(&key.key))]))) {
@@ -91,26 +119,17 @@ fn row(key: &KeySummary, tenant: Option<&String>, back: &str) -> Markup {
                     @let why = key.error.as_ref().map_or(reason.clone(), |error| error_with_reason(Some(reason), error));
                     div.error { (text(&why, 400)) }
                 }
-                @if is_blocked || key.due_in_ms.is_some() {
-                    form method="post" {
-                        (csrf_field())
-                        input type="hidden" name="topic" value=(key.topic);
-                        input type="hidden" name="key" value=(key.key);
-                        input type="hidden" name="back" value=(back);
-                        @if is_blocked {
-                            button formaction=(url("/do/keys/skip")) { "Skip the dead letter" }
-                        } @else {
-                            button formaction=(url("/do/keys/resume-key")) { "Deliver now" }
-                        }
-                    }
-                    @if let Some(id) = blocking_dead_letter {
-                        form method="post" {
-                            (csrf_field())
-                            input type="hidden" name="id" value=(id);
-                            input type="hidden" name="back" value=(back);
-                            button formaction=(url("/do/messages/redrive")) { "Redrive the dead letter" }
-                        }
-                    }
+                @if let Some(id) = &chosen.dead_letter {
+                    (post_form("/do/messages/redrive", "actions", html! {
+                        (hidden("id", id)) (shown_at) (hidden("back", back))
+                        a.button href=(url(shown::confirm_link("/confirm/skip", [id], back))) { "Skip the dead letter…" }
+                        button { "Redrive the dead letter" }
+                    }))
+                } @else if key.due_in_ms.is_some() {
+                    (post_form("/do/keys/resume-key", "actions", html! {
+                        (hidden("chosen", &chosen.field_value())) (hidden("back", back))
+                        button { "Deliver now" }
+                    }))
                 }
             }
         }

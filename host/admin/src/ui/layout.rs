@@ -30,6 +30,12 @@ pub fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
+/// Starts the buttons for a list's ticked rows. Enter in a field presses the first button of its
+/// form, so that is one which sends nothing. The script shows the box that ticks all rows.
+pub fn select_all() -> Markup {
+    html! { input type="submit" formmethod="dialog" hidden; label.all hidden { input type="checkbox" data-all; " All" } }
+}
+
 /// Links that switch between the last hour and the last day.
 pub fn period_switch(current: Period, link_to: impl Fn(&str) -> String) -> Markup {
     html! {

@@ -5,7 +5,7 @@
 //!
 //! A message's *story* is the message with its context, such as its plugin and its *children*,
 //! which are its copies and follow-ups. In the markup, `text(value, n)` shows at most `n` bytes of
-//! untrusted text, and `data-live` marks the parts that the browser refreshes.
+//! untrusted text.
 
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
@@ -16,13 +16,12 @@ use maud::{Markup, html};
 use outboxd_core::{MessageId, binary};
 use outboxd_store::{EndpointState, MessageSummary};
 
-use super::context::{csrf_field, url};
+use super::context::{post_form, url};
 use super::frame::{ErrorPage, Page};
 use super::layout::{hidden, link, optional_fact, state_tag, text, timestamp};
-use super::{attempts, endpoint, plugins, recipients, related, waits};
+use super::{attempts, endpoint, plugins, recipients, related, shown, waits};
 use crate::Admin;
 use crate::error::RequestError;
-use crate::operations::attempts::FullStory;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
 use crate::operations::format::{describe_reason, number, pretty_json, sentence, shown_reason};
@@ -42,6 +41,7 @@ pub async fn show(
 ) -> Result<Response, ErrorPage> {
     // The ID that a target saw for a copy may differ from the ID of the copy's row.
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
+    let shown_at = shown::time_field(&*admin.store).await?;
     let Some(full_story) = admin.load_message(id).await? else {
         return deleted_message_page(&admin, id).await;
     };
@@ -49,8 +49,6 @@ pub async fn show(
     let message = &story.message;
     let summary = &story.message.summary;
     let is_event = full_story.recipients.is_some();
-    // Each refresh searches for related messages, so the page only refreshes while it may change.
-    let needs_refresh = shows_undelivered_message(&full_story);
     let (progress, children) = match &full_story.recipients {
         Some(recipients) => {
             (related::progress(recipients), recipients::list(&admin, recipients).await?)
@@ -70,36 +68,24 @@ pub async fn show(
     let body = html! {
         div.head {
             h1 { (related::name(topic, copy_info.as_ref(), &summary.id)) }
-            (actions(summary, full_story.recipients.as_ref(), disabled_endpoint.as_deref()))
+            (actions(summary, full_story.recipients.as_ref(), disabled_endpoint.as_deref(), &shown_at))
         }
-        p #live-state data-live[needs_refresh] { (progress) " " (sentence(&full_story.headline())) "." }
-        div #live-waits data-live[needs_refresh] { (waits) }
+        p #live-state { (progress) " " (sentence(&full_story.headline())) "." }
+        div #live-waits { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[needs_refresh] aria-label="Details" { (facts(story, full_story.event_type.as_deref(), copy_info.as_ref(), is_event)) }
-            section #live-content .panel.pad data-live[needs_refresh] aria-label="Content" { (content(story)) }
+            section #live-facts .panel.pad aria-label="Details" { (facts(story, full_story.event_type.as_deref(), copy_info.as_ref(), is_event)) }
+            section #live-content .panel.pad aria-label="Content" { (content(story)) }
         }
-        div #live-related data-live[needs_refresh] { (related::parents(story)) (children) }
+        div #live-related { (related::parents(story)) (children) }
         @if shows_attempts {
             h2 { @if is_event { "Routing" } @else { "Attempts, newest first" } }
-            div #live-attempts .panel data-live[needs_refresh] { (attempts::list(message, &full_story.records, &mut shown_texts)) }
+            div #live-attempts .panel { (attempts::list(message, &full_story.records, &mut shown_texts)) }
         }
         @if !is_event {
             p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
         }
     };
-    Ok(Page::new("Message", body).into_response())
-}
-
-/// Whether the message, or one of its copies or follow-ups, has not been delivered.
-fn shows_undelivered_message(FullStory { story, recipients, .. }: &FullStory) -> bool {
-    let is_undelivered = |summary: &MessageSummary| summary.state != "delivered";
-    is_undelivered(&story.message.summary)
-        || story.children.copies.iter().any(is_undelivered)
-        || story.children.follow_ups.iter().any(is_undelivered)
-        || recipients
-            .iter()
-            .flat_map(|recipients| &recipients.copies)
-            .any(|copy| is_undelivered(&copy.summary))
+    Ok(Page::new("Message", body).live().into_response())
 }
 
 /// Returns the ID of a disabled endpoint that the page offers to enable. For a copy, that is its
@@ -145,45 +131,47 @@ fn actions(
     summary: &MessageSummary,
     recipients: Option<&Recipients>,
     disabled_endpoint: Option<&str>,
+    shown_at: &Markup,
 ) -> Markup {
     let is_event = recipients.is_some();
     let disabled_recipient = if is_event { disabled_endpoint } else { None };
     let has_failing_recipients = recipients.is_some_and(|recipients| recipients.failing > 0);
     let has_dead_recipients = recipients.is_some_and(|recipients| recipients.dead > 0);
-    html! {
-        form.actions method="post" {
-            (csrf_field())
-            (hidden("id", &summary.id))
-            (hidden("back", &format!("/messages/{}", summary.id)))
-            a.button href=(url(link("/try", &[("id", Some(&summary.id)), ("state", Some(&summary.state))]))) { "Try a plugin…" }
-            @match summary.state.as_str() {
-                "dead" => {
-                    a.button href=(url(link("/confirm/repair", &[("id", Some(&summary.id))]))) { "Repair…" }
-                    @match disabled_endpoint {
-                        Some(id) => a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" },
-                        None => button.primary formaction=(url("/do/messages/redrive")) { "Redrive" },
-                    }
-                    @if summary.reason.as_deref() != Some("discarded") { button.harsh formaction=(url("/do/messages/discard")) { "Discard" } }
-                },
-                // An event is "delivered" once its copies exist, so its recipients may still fail.
-                "delivered" => {
-                    a.button href=(url(super::replay::link_for_message(&summary.id))) { "Replay…" }
-                    @if has_failing_recipients {
-                        button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" }
-                    }
-                    @if let Some(id) = disabled_recipient {
-                        a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" }
-                    } @else if has_dead_recipients {
-                        button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" }
-                    }
-                },
-                state => {
-                    @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }
-                    button.harsh formaction=(url("/do/messages/discard")) { "Discard" }
-                },
-            }
+    let back = format!("/messages/{}", summary.id);
+    let discard = html! { a.button.harsh href=(url(shown::confirm_link("/confirm/discard", [&summary.id], &back))) { "Discard…" } };
+    let content = html! {
+        (hidden("id", &summary.id))
+        (shown_at)
+        (hidden("back", &back))
+        a.button href=(url(link("/try", &[("id", Some(&summary.id)), ("state", Some(&summary.state))]))) { "Try a plugin…" }
+        @match summary.state.as_str() {
+            "dead" => {
+                a.button href=(url(link("/confirm/repair", &[("id", Some(&summary.id))]))) { "Repair…" }
+                @match disabled_endpoint {
+                    Some(id) => a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" },
+                    None => button.primary formaction=(url("/do/messages/redrive")) { "Redrive" },
+                }
+                @if summary.reason.as_deref() != Some("discarded") { (discard) }
+            },
+            // An event is "delivered" once its copies exist, so its recipients may still fail.
+            "delivered" => {
+                a.button href=(url(super::replay::link_for_message(&summary.id))) { "Replay…" }
+                @if has_failing_recipients {
+                    button formaction=(url("/do/messages/retry-now")) { "Retry the failing recipients now" }
+                }
+                @if let Some(id) = disabled_recipient {
+                    a.button.primary href=(url(endpoint::path(id))) { "Enable the endpoint…" }
+                } @else if has_dead_recipients {
+                    button.primary formaction=(url("/do/messages/redrive")) { "Redrive the dead letters" }
+                }
+            },
+            state => {
+                @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }
+                (discard)
+            },
         }
-    }
+    };
+    post_form("/do/messages/redrive", "actions", content)
 }
 
 fn facts(

@@ -10,12 +10,13 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_core::{MessageId, Reason, Routing, State as MessageState};
 
-use super::context::{csrf_field, outbox_field, relative, url};
+use super::context::{filter_fields, post_form, relative, url};
 use super::frame::{Page, PageResult};
-use super::layout::{hidden, last_error, link, link_with, state_tag, text, timestamp};
-use super::{endpoints, notice, related};
+use super::layout::{hidden, last_error, link, link_with, select_all, state_tag, text, timestamp};
+use super::{endpoints, filters, notice, related, shown};
 use crate::Admin;
 use crate::error::RequestError;
+use crate::form::Input;
 use crate::operations::act::Action;
 use crate::operations::events::Event;
 use crate::operations::filter::{Filter, Terms};
@@ -74,12 +75,25 @@ impl MessageSearch {
     }
 }
 
+/// Returns the search form with its error, if a filter is invalid.
+pub fn rejected_search(fields: &Fields, plugins: &[Routing]) -> Result<Option<Page>, RequestError> {
+    let input = filters::input(fields, plugins)?;
+    let body =
+        || html! { h1 { "Messages" } (filter_form(&fields.terms(), &input, std::iter::empty())) };
+    Ok(input.is_rejected().then(|| Page::new("Messages", body()).with_status_of(&input)))
+}
+
 pub async fn show(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
-    let search = MessageSearch::parse(&fields, &admin.handlers.routing())?;
+    let plugins = admin.handlers.routing();
+    if let Some(page) = rejected_search(&fields, &plugins)? {
+        return Ok(page);
+    }
+    let search = MessageSearch::parse(&fields, &plugins)?;
+    let shown_at = shown::time_field(&*admin.store).await?;
     let discarded_link = search.discarded_link();
     let MessageSearch { title, terms, filter, after, .. } = search;
     // A search reads only a limited number of messages. With no extra time, it stops there even if
@@ -102,7 +116,7 @@ pub async fn show(
     let older = Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?;
     let body = html! {
         h1 { (title) }
-        (filter_form(&terms, admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
+        (filter_form(&terms, &Input::default(), admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
         (tenant_endpoints)
         div.head {
             (heading(found.count, events.iter(), after, found.next))
@@ -116,8 +130,8 @@ pub async fn show(
         @if is_empty {
             p.panel.empty { "No messages match." @if let Some(advice) = find::field_advice(&filter) { " " (text(&sentence(&advice), 500)) } }
         } @else {
-            form.panel method="post" {
-                (csrf_field())
+            (post_form("/confirm/discard", "panel", html! {
+                (shown_at)
                 (hidden("back", &page_link(fields.get("after"))))
                 (actions_on_selected(&filter))
                 ul.rows { @for event in &events { (row(event, None)) } }
@@ -125,14 +139,14 @@ pub async fn show(
                     h3.bar { "Older matches that were not delivered" }
                     ul.rows { @for event in &older { (row(event, None)) } }
                 }
-            }
+            }))
         }
         nav.actions aria-label="Pages of the list" {
             @if after.is_some() { a.button href=(url(page_link(None))) { "First page" } }
             @if let Some(next) = found.next { a.button rel="next" href=(url(page_link(Some(&next.to_string())))) { "Older messages" } }
         }
     };
-    Ok(Page::new(title, body))
+    Ok(Page::new(title, body).live())
 }
 
 /// Whether the filter can match a message in a state that the action applies to.
@@ -161,15 +175,17 @@ fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
     }
 }
 
-/// Shows the buttons for the rows that the operator selects. Discard is offered for every filter.
+/// Shows the buttons for the rows that the operator selects.
 fn actions_on_selected(filter: &Filter) -> Markup {
     html! {
         div.bar role="group" aria-label="Actions on the selected messages" {
-            label.all hidden { input type="checkbox" data-all; " All" }
+            (select_all())
             span.hint { "Selected:" }
-            @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| can_apply(*action, filter) || *action == Action::Discard) {
-                button.harsh[action == Action::Discard] formaction=(url(format!("/do/messages/{}", action.as_str()))) { (word) }
-            }
+            @if can_apply(Action::Redrive, filter) { button formaction=(url("/do/messages/redrive")) { "Redrive" } }
+            @if can_apply(Action::RetryNow, filter) { button formaction=(url("/do/messages/retry-now")) { "Retry now" } }
+            @if filter.search.takes(MessageState::Delivered) { button formaction=(url("/confirm/replay")) { "Replay…" } }
+            // By its ID, a message can even be discarded while it is in flight.
+            @if filter.search.states != [MessageState::Delivered] { button.harsh formaction=(url("/confirm/discard")) { "Discard…" } }
         }
     }
 }
@@ -196,7 +212,11 @@ pub fn heading<'a>(
 
 /// Shows the search form. It has a field for each value of each filter, so that none is lost or
 /// hidden when the form is sent again.
-pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Markup {
+pub fn filter_form<'a>(
+    terms: &Terms,
+    typed: &Input,
+    topics: impl Iterator<Item = &'a String>,
+) -> Markup {
     // A filter without a value gets one empty field.
     let values = |name: &str| {
         let given = terms.values(name);
@@ -206,7 +226,8 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
         html! {
             @for value in values(name) {
                 label.wide[matches!(name, "text" | "cause")] {
-                    (sentence(name)) input name=(name) value=(value) placeholder=(example) list=[(name == "topic").then_some("known")];
+                    (sentence(name)) input name=(name) value=(value) placeholder=(example) list=[(name == "topic").then_some("known")] aria-invalid=[typed.invalid(name)];
+                    (typed.error(name))
                 }
             }
         }
@@ -218,7 +239,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
                     option value="" { "any" }
                     @for word in &words { option selected[*word == value] { (word) } }
                     @if !value.is_empty() && !words.contains(&value) { option selected { (value) } }
-                } }
+                } (typed.error(name)) }
             }
         }
     };
@@ -236,7 +257,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
         terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
     html! {
         form.filter.panel action=(relative("/messages")) aria-label="Filter" {
-            (outbox_field())
+            (filter_fields())
             (input("text", "any text, or payload.order=7"))
             (select("state", MessageState::ALL.map(MessageState::as_str).into()))
             (input("topic", ""))
@@ -253,6 +274,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
                     (select("captured", vec!["true"]))
                 }
             }
+            (typed.form_error())
             datalist #known { @for topic in topics.take(200) { option value=(topic) {} } }
         }
     }
@@ -263,7 +285,7 @@ pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
     let Event { summary: message, event_type, recipients, copy, captured, payload_start } = event;
     html! {
         li {
-            @if outbox.is_none() { input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (short_id(&message.id)) }; }
+            @if outbox.is_none() { input type="checkbox" name="id" value=(message.id) autocomplete="off" aria-label={ "Select " (short_id(&message.id)) }; }
             div {
                 @if let Some(name) = outbox { span.tag { (text(name, 200)) } " " }
                 a.title href=(url(link(&format!("/messages/{}", message.id), &[("outbox", outbox)]))) { (related::name(event.topic(), copy.as_ref(), &message.id)) }

@@ -1,8 +1,8 @@
 //! The admin UI, rendered on the server with `maud` templates, which escape all text.
 //!
-//! It works without JavaScript. The one script refreshes the elements that are marked `data-live`,
-//! and adds a few shortcuts. Templates get their URLs and hidden fields from `context`. Forms
-//! respond with a redirect, so that reloading the page does not repeat an action.
+//! It works without JavaScript. The one script refreshes the pages that are marked as live, and
+//! adds a few shortcuts. Templates get their URLs and forms from `context`. Every route below
+//! `/do/` takes effect once, as [`crate::form`] describes.
 
 mod attempts;
 mod audit_log;
@@ -14,9 +14,12 @@ mod deliveries;
 mod dry_run;
 mod email;
 mod endpoint;
+mod endpoint_edit;
 mod endpoint_forms;
+mod endpoint_secret;
 mod endpoints;
 mod failures;
+mod filters;
 pub mod fleet;
 mod forms;
 mod frame;
@@ -35,15 +38,25 @@ mod related;
 mod repair;
 mod replay;
 mod schedules;
+mod shown;
+mod skip;
 mod status;
 mod waits;
 
 use axum::Router;
+use axum::extract::Request;
+use axum::extract::State;
+use axum::handler::Handler;
 use axum::http::header::CONTENT_TYPE;
-use axum::middleware::from_fn_with_state;
-use axum::routing::{get, post};
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::routing::{MethodRouter, get, post};
 
+use self::endpoint_forms::EndpointAction;
+use self::frame::ErrorPage;
 use super::{Admin, RelayInfo};
+use crate::actions::{KeyAction, TopicAction};
+use crate::form;
+use crate::operations::act::Action;
 
 pub fn router(relay: RelayInfo) -> Router<Admin> {
     Router::new()
@@ -55,22 +68,55 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/plugins/{name}", get(plugin::show))
         .route("/keys", get(keys::show))
         .route("/changes", get(audit_log::show))
-        .route("/try", get(dry_run::show).post(dry_run::run))
-        .route("/confirm/{action}", get(confirm::show))
-        .route("/do/messages/{action}", post(forms::act_on_messages))
-        .route("/confirm/replay", get(replay::show))
-        .route("/do/replay", post(replay::run))
-        .route("/confirm/repair", get(repair::show))
-        .route("/do/repair", post(repair::run))
         .route("/endpoints", get(endpoints::show))
         .route("/endpoints/{id}", get(endpoint::show))
-        .route("/do/endpoints/add", post(endpoint_forms::add))
-        .route("/do/endpoints/{action}", post(endpoint_forms::act))
-        .route("/do/topics/{action}", post(forms::act_on_topic))
-        .route("/do/plugins/{action}", post(forms::act_on_plugin))
-        .route("/do/keys/{action}", post(forms::act_on_key))
+        .route("/endpoints/{id}/secret", get(endpoint_secret::show))
+        // A POST to these pages changes nothing.
+        .route("/try", get(dry_run::show).post(dry_run::run))
+        .route("/confirm/{action}", get(confirm::show).post(confirm::ask))
+        .route("/confirm/replay", get(replay::show).post(confirm::ask))
+        .route("/confirm/skip", get(skip::show).post(skip::ask))
+        .route("/confirm/repair", get(repair::show))
+        .route("/confirm/endpoints/update", get(endpoint_edit::show))
+        .route("/confirm/endpoints/rotate", get(endpoint_secret::confirm_rotation))
+        .route("/confirm/endpoints/delete", get(endpoint_forms::confirm_deletion))
+        .route("/do/messages/redrive", action(forms::act_on_messages, Action::Redrive))
+        .route("/do/messages/stop-redrive", action(forms::act_on_messages, Action::StopRedrive))
+        .route("/do/messages/retry-now", action(forms::act_on_messages, Action::RetryNow))
+        .route("/do/messages/discard", action(forms::act_on_messages, Action::Discard))
+        .route("/do/replay", action(replay::run, ()))
+        .route("/do/repair", action(repair::run, ()))
+        .route("/do/topics/pause", action(forms::act_on_topic, TopicAction::Pause))
+        .route("/do/topics/resume", action(forms::act_on_topic, TopicAction::Resume))
+        .route("/do/plugins/pause", action(forms::act_on_plugin, TopicAction::Pause))
+        .route("/do/plugins/resume", action(forms::act_on_plugin, TopicAction::Resume))
+        .route("/do/keys/skip", action(forms::act_on_keys, KeyAction::Skip))
+        .route("/do/keys/resume-key", action(forms::act_on_keys, KeyAction::ResumeKey))
+        .route("/do/endpoints/add", action(endpoint_edit::add, ()))
+        .route("/do/endpoints/update", action(endpoint_edit::update, ()))
+        .route("/do/endpoints/rotate", action(endpoint_secret::rotate, ()))
+        .route("/do/endpoints/disable", action(endpoint_forms::act, EndpointAction::Disable))
+        .route("/do/endpoints/enable", action(endpoint_forms::act, EndpointAction::Enable))
+        .route("/do/endpoints/resend", action(endpoint_forms::act, EndpointAction::Resend))
+        .route("/do/endpoints/resend-one", action(endpoint_forms::act, EndpointAction::ResendOne))
+        .route("/do/endpoints/delete", action(endpoint_forms::act, EndpointAction::Delete))
+        .route("/do/endpoints/test", action(endpoint_forms::act, EndpointAction::Test))
         .route_layer(from_fn_with_state(relay, frame::render_in_frame))
+        .route_layer(from_fn(form::run_to_end))
         .merge(assets())
+}
+
+/// Makes the route of a form. Its handler runs once for each submission, and gets `which` as an
+/// extension.
+fn action<T: 'static>(
+    handler: impl Handler<T, Admin>,
+    which: impl Clone + Send + Sync + 'static,
+) -> MethodRouter<Admin> {
+    post(move |State(admin): State<Admin>, mut request: Request| async move {
+        request.extensions_mut().insert(which);
+        let run = |request| handler.call(request, admin.clone());
+        form::once(&*admin.store, request, run).await.map_err(ErrorPage::from)
+    })
 }
 
 fn assets<S: Clone + Send + Sync + 'static>() -> Router<S> {

@@ -55,8 +55,8 @@ pub async fn show(
     let counted_at = admin.snapshot.load().counted_at;
     let hint = html! { @if let Some(at) = counted_at { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." } };
     let body = html! {
-        div #live-verdict data-live { (status::panel(&crate::problems::of_relay(&admin), hint)) }
-        section #live-activity data-live aria-labelledby="activity" {
+        div #live-verdict { (status::panel(&crate::problems::of_relay(&admin), hint)) }
+        section #live-activity aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
                 span.hint { (chart::source_note(&activity)) }
@@ -73,7 +73,7 @@ pub async fn show(
                 span.hint { "Deliveries, failed attempts and charts cover the last " (period.as_str()) "." }
                 a.button href=(url("/try")) { "Try a plugin…" }
             }
-            div #live-plugins data-live {
+            div #live-plugins {
                 (copies_without_plugin)
                 @if counted_at.is_none() { p.caveat { "Unknown until the messages are counted." } }
                 div.panel {
@@ -85,7 +85,7 @@ pub async fn show(
         (schedules::section(&schedule_statuses))
         (brokers::section(&brokers))
     };
-    Ok(Page::new("Overview", body))
+    Ok(Page::new("Overview", body).live())
 }
 
 fn most_common_failures(activity: &Activity, period: Period) -> Markup {

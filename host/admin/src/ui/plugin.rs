@@ -60,7 +60,8 @@ pub async fn show(
                 }
             }
         }
-        div #live-problems data-live {
+        div #live-problems {
+            p { (delivering_version(plugin)) }
             @if plugin.is_loading() { p.caveat { "Its messages wait until it has been compiled and tested." } }
             @if let Some(error) = &plugin.error { p.panel.pad.error { "Failed to load: " (text(error, 2000)) } }
         }
@@ -68,16 +69,30 @@ pub async fn show(
         @if let Some(types) = admin.event_types().of_plugin(&name).filter(|types| !types.wanted.is_empty()) {
             p.hint { "It subscribes only to the event types " (text(&Vec::from_iter(types.wanted.iter().map(ToString::to_string)).join(", "), 2000)) "." }
         }
-        div #live-topics .panel data-live {
+        div #live-topics .panel {
             @if topics.is_empty() { p.empty { "No messages yet." } } @else { (table.render_topics(PluginGroup { plugin, is_paused, topics })) }
         }
-        div #live-facts .cards.below data-live {
+        div #live-facts .cards.below {
             section.card { h2 { "Version on this relay" } (versions(plugin)) }
             section.card { h2 { "Access" } (access(plugin, has_endpoints)) }
             section.card { h2 { "Limits" } (limits(plugin, status.as_ref())) }
         }
     };
-    Ok(Page::new("Plugin", body))
+    Ok(Page::new("Plugin", body).live())
+}
+
+/// Says which version of the plugin gets this relay's messages.
+fn delivering_version(plugin: &PluginInfo) -> Markup {
+    let version = |digest: &str| html! { code { (text(&short_digest(digest), 100)) } };
+    let live = plugin.digest.as_deref().filter(|_| plugin.is_live());
+    html! {
+        @match (live, &plugin.canary) {
+            (None, _) => "No version delivers on this relay, so its messages wait.",
+            (Some(live), Some(canary)) => { "Version " (version(live)) " delivers on this relay, and the canary " (version(&canary.digest)) " gets a share of the calls." },
+            (Some(live), None) if plugin.error.is_some() => { "The earlier version " (version(live)) " still delivers on this relay, because the new one was rejected." },
+            (Some(live), None) => { "Version " (version(live)) " delivers on this relay." },
+        }
+    }
 }
 
 fn versions(plugin: &PluginInfo) -> Markup {

@@ -12,7 +12,7 @@ use outboxd_plugin::PluginInfo;
 use outboxd_store::Period;
 
 use super::chart::sparkline;
-use super::context::{csrf_field, url};
+use super::context::{post_form, url};
 use super::layout::{hidden, link, text};
 use super::plugins;
 use crate::operations::activity::Activity;
@@ -304,14 +304,12 @@ fn parked_notice() -> Markup {
 /// Shows the button that pauses or resumes a topic or a plugin. `kind` is `topic` or `plugin`.
 pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Markup {
     let (action, word) = if is_paused { ("resume", "Resume") } else { ("pause", "Pause") };
-    html! {
-        form method="post" {
-            (csrf_field())
-            (hidden(kind, name))
-            (hidden("back", back))
-            button formaction=(url(format!("/do/{kind}s/{action}"))) { (word) span.unseen { " " (text(name, 200)) } }
-        }
-    }
+    let content = html! {
+        (hidden(kind, name))
+        (hidden("back", back))
+        button { (word) span.unseen { " " (text(name, 200)) } }
+    };
+    post_form(&format!("/do/{kind}s/{action}"), "", content)
 }
 
 /// `kind` is `topic` or `plugin`.

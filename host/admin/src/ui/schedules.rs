@@ -11,7 +11,7 @@ use crate::schedules::ScheduleStatus;
 pub fn section(schedules: &Result<Vec<ScheduleStatus>, OutboxError>) -> Markup {
     let has_no_schedules = schedules.as_ref().is_ok_and(Vec::is_empty);
     html! {
-        div #live-schedules data-live {
+        div #live-schedules {
             @if !has_no_schedules {
                 section aria-labelledby="schedules" {
                     h2 #schedules { "Schedules" }

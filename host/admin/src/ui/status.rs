@@ -39,7 +39,8 @@ pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
             }
             @if !problems.is_empty() {
                 ul {
-                    @for RelayProblem { message, page, severity, next_step, .. } in &shown {
+                    @for problem in &shown {
+                        @let RelayProblem { message, page, severity, .. } = problem;
                         li.(severity.as_str()) {
                             @match severity {
                                 Severity::Page => { span.tag.bad { "Urgent" } }
@@ -48,7 +49,7 @@ pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
                             }
                             " "
                             @if let Some(page) = page { a href=(url(page)) { (text(message, 600)) } } @else { (text(message, 600)) }
-                            " " span.hint { (next_step) }
+                            " " span.hint { (next_step(problem)) }
                         }
                     }
                     @if problems.len() > shown.len() { li { (problems.len() - shown.len()) " more are marked below." } }
@@ -59,6 +60,15 @@ pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
                 (hint)
             }
         }
+    }
+}
+
+/// Returns a problem's advice. Where that names a command, the admin UI has a button or a page.
+fn next_step(problem: &RelayProblem) -> &'static str {
+    match (problem.kind, &problem.page) {
+        ("paused", _) => "Press Resume when you are ready.",
+        ("failing" | "in-doubt" | "plugin", Some(_)) => "Follow the link to see why.",
+        _ => problem.next_step,
     }
 }
 

@@ -128,7 +128,7 @@ async fn key_reasons(
     Ok(reasons)
 }
 
-fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Markup {
+pub fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Markup {
     let explanations = [
         (KeyPauseCause::Failures, "its circuit breaker is open"),
         (KeyPauseCause::RetryAfter, "its target sent Retry-After"),

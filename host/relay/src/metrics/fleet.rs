@@ -199,8 +199,9 @@ mod tests {
 
     use outboxd_core::{Lane, Order, Reason, Settlement, Transition};
     use outboxd_fakes::Shortcuts as _;
+    use outboxd_fakes::Unaudited as _;
     use outboxd_fakes::{MemoryMessage, MemoryStore, NoPlugins};
-    use outboxd_store::{NewEndpoint, OutboxEndpoints as _, new_endpoint_secret};
+    use outboxd_store::{NewEndpoint, new_endpoint_secret};
     use tokio::time::Instant;
 
     use super::super::gauges::{Gauges, count_until};

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use outboxd_core::MessageId;
 use uuid::Uuid;
 
-use crate::{Changed, Finished, HistoryEntry, OutboxError};
+use crate::{Finished, HistoryEntry, OutboxError};
 
 /// The operations behind searches by payload field, payload repairs, retention
 /// rules and erasure.
@@ -43,9 +43,6 @@ pub trait OutboxContents: Send + Sync {
         among: RangeInclusive<Uuid>,
         window: u32,
     ) -> Result<Vec<MessageId>, OutboxError>;
-
-    /// Replaces a dead letter's stored payload and redrives it, in one transaction.
-    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, OutboxError>;
 
     /// Reads a page of the delivered or dead messages of all topics, oldest first. `ages` limits
     /// how long ago they finished, and `after` is the last message of the previous page.

@@ -8,6 +8,7 @@
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
 pub mod needle;
+pub(crate) mod operator_changes;
 pub(crate) mod progress;
 pub(crate) mod purge;
 pub(crate) mod recipient_search;
@@ -16,6 +17,7 @@ pub(crate) mod records;
 pub(crate) mod replay;
 pub(crate) mod rollups;
 mod selection;
+pub(crate) mod submissions;
 pub mod waits;
 pub(crate) mod whole_words;
 
@@ -48,6 +50,8 @@ pub trait OutboxAdmin:
     + OutboxEndpoints
     + OutboxDeploys
     + OutboxLimits
+    + operator_changes::OutboxChanges
+    + submissions::OutboxSubmissions
 {
     /// Lists the messages that match, newest first. To get the next page, pass the ID of the last
     /// message as `after`.
@@ -155,10 +159,6 @@ pub trait OutboxAdmin:
     /// Lists the keys with messages in topics that are ordered or limited by key, longest wait
     /// first.
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, OutboxError>;
-
-    /// Unblocks a key, so that its next message can start. The dead letter that blocked it stays
-    /// dead. Returns whether the key was blocked.
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError>;
 
     /// Pauses a key, so that none of its messages gets a slot for `time`. If its head is due but
     /// not yet claimed, the head loses its slot.

@@ -189,12 +189,6 @@ impl<D: Database> OutboxAdmin for D {
             .map(convert_rows)?)
     }
 
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
-        Ok(self
-            .wake_relay_after(self.execute(query!(self.sql().skip_key, topic, key)).await)
-            .map(Changed::from_rows)?)
-    }
-
     async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), OutboxError> {
         self.execute(query!(self.sql().pause_key, topic, key, time)).await?;
         Ok(())

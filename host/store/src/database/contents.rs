@@ -16,9 +16,7 @@ use super::{Database, query};
 use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
-use crate::{
-    Changed, Finished, FinishedMessage, HistoryEntry, OutboxContents, OutboxError, Remnant,
-};
+use crate::{Finished, FinishedMessage, HistoryEntry, OutboxContents, OutboxError, Remnant};
 
 #[async_trait]
 impl<D: Database> OutboxContents for D {
@@ -71,20 +69,6 @@ impl<D: Database> OutboxContents for D {
             window
         );
         self.rows(copies).await?.into_iter().map(|(id,)| message_id(id)).collect()
-    }
-
-    /// Replaces the payload of a dead letter, and redrives it in the same transaction.
-    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, OutboxError> {
-        let set_payload = self.set_payload_statement().await?;
-        let limit = 1_u32;
-        let spacing = Duration::ZERO;
-        let first_delay = Duration::ZERO;
-        let redrive = query!(self.sql().redrive, &[id][..], limit, spacing, first_delay);
-        // The redrive runs only if setting the payload has found the dead letter.
-        let was_dead = self.wake_relay_after(
-            self.transaction(Some(query!(set_payload, id, payload)), vec![redrive]).await,
-        )?;
-        Ok(Changed::from_rows(was_dead.into()))
     }
 
     /// Reads a page of delivered or dead messages. `after` is the last one of the previous page.

@@ -4,7 +4,7 @@
 //! only if the revision is still the one that the attempt read.
 
 use async_trait::async_trait;
-use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
+use outboxd_core::{Draft, MessageId};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -13,8 +13,7 @@ use super::{Database, Query, Reader, query};
 use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
 use crate::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint,
-    OutboxEndpoints, OutboxError,
+    Endpoint, EndpointDelivery, EndpointFilter, EndpointTarget, OutboxEndpoints, OutboxError,
 };
 
 #[async_trait]
@@ -131,85 +130,6 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
 
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError> {
-        new.check()?;
-        let id = format!("ep_{}", Uuid::now_v7().simple());
-        let taken: Vec<EndpointRow> =
-            self.rows(query!(self.sql().endpoints_of_tenants, vec![new.tenant.clone()])).await?;
-        let topics = json!(new.topics).to_string();
-        let headers = json!(new.headers).to_string();
-        // Each of a tenant's endpoints has a unique slot number, which enforces the limit. Another
-        // transaction may take a free slot first, so try the next if nothing was inserted.
-        for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
-            if taken.iter().any(|row| row.slot == slot) {
-                continue;
-            }
-            let add = query!(
-                self.sql().add_endpoint,
-                &id,
-                &new.tenant,
-                slot,
-                &new.url,
-                &topics,
-                &headers,
-                &new.secret
-            );
-            if self.execute(add).await? > 0 {
-                return Ok(id);
-            }
-        }
-        Err(OutboxError::refused(rules::TOO_MANY))
-    }
-
-    async fn change_endpoint(
-        &self,
-        id: &str,
-        change: &EndpointChange,
-    ) -> Result<bool, OutboxError> {
-        change.check()?;
-        let sql = self.sql();
-        let write = match change {
-            EndpointChange::Update { url, topics, headers } => {
-                let topics = topics.as_ref().map(|topics| json!(topics).to_string());
-                let headers = headers.as_ref().map(|headers| json!(headers).to_string());
-                query!(
-                    sql.update_endpoint,
-                    replace_nul(id),
-                    url.as_deref(),
-                    topics.as_deref(),
-                    headers.as_deref()
-                )
-            }
-            EndpointChange::Rotate { secret, grace } => {
-                query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace)
-            }
-            EndpointChange::Disable { reason } => {
-                let any_revision = None::<i64>;
-                query!(
-                    sql.disable_endpoint,
-                    replace_nul(id),
-                    any_revision,
-                    replace_nul(&stored_text(reason))
-                )
-            }
-            EndpointChange::Enable => query!(sql.enable_endpoint, replace_nul(id)),
-            EndpointChange::Delete => query!(sql.delete_endpoint, replace_nul(id)),
-        };
-        let has_changed = self.execute(write).await? > 0;
-        // The result is whether the endpoint existed, and a repeated change may have matched no
-        // row.
-        Ok(has_changed || self.endpoint(id).await?.is_some())
-    }
-
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError> {
-        let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
-        let message_id = Uuid::now_v7();
-        self.wake_relay_after(
-            self.execute(publish_query(self, message_id, &endpoint.test_event()?)).await,
-        )?;
-        Ok(Some(MessageId(message_id)))
-    }
-
     async fn endpoint_deliveries(
         &self,
         id: &str,
@@ -229,7 +149,7 @@ impl<D: Database> OutboxEndpoints for D {
     }
 }
 
-fn publish_query(
+pub(super) fn publish_query(
     database: &impl Database,
     id: Uuid,
     Draft { topic, key, payload, headers, .. }: &Draft,
@@ -246,7 +166,7 @@ fn publish_query(
 
 /// Replaces NUL characters, which PostgreSQL rejects. No ID contains a NUL or its replacement, so
 /// such a string still matches nothing.
-fn replace_nul(text: &str) -> String {
+pub(super) fn replace_nul(text: &str) -> String {
     text.replace('\0', "\u{1}")
 }
 

@@ -9,11 +9,13 @@ pub(crate) mod cancellations;
 mod contents;
 mod deploys;
 mod endpoints;
+mod operator_changes;
 mod records;
 mod replay;
 mod schedules;
 mod shared_limits;
 mod stable_ids;
+mod submissions;
 
 use std::sync::Arc;
 use std::time::Duration;

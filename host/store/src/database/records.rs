@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
 
 use super::admin::{convert_rows, detail};
-use super::{Database, query};
+use super::{Database, Query, query};
 use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
 use crate::admin::rollups::ROLLUPS_MAX;
 use crate::{
@@ -70,12 +70,8 @@ impl<D: Database> OutboxRecords for D {
     }
 
     /// Writes an entry to the audit log.
-    async fn keep(
-        &self,
-        Intervention { id, who, via, action, what, changed, .. }: &Intervention,
-    ) -> Result<(), OutboxError> {
-        self.execute(query!(self.sql().write_audit_entry, id, who, via, action, what, *changed))
-            .await?;
+    async fn keep(&self, entry: &Intervention) -> Result<(), OutboxError> {
+        self.execute(audit_query(self, entry)).await?;
         Ok(())
     }
 
@@ -108,4 +104,11 @@ impl<D: Database> OutboxRecords for D {
             .await
             .map(record_rows::rollups)
     }
+}
+
+pub(super) fn audit_query(
+    database: &impl Database,
+    Intervention { id, who, via, action, what, changed, .. }: &Intervention,
+) -> Query {
+    query!(database.sql().write_audit_entry, id, who, via, action, what, *changed)
 }

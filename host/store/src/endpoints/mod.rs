@@ -76,17 +76,6 @@ pub trait OutboxEndpoints: Send + Sync {
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, OutboxError>;
 
-    /// Adds an endpoint and returns its ID.
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError>;
-
-    /// Returns whether the endpoint existed. Repeating a change has no further effect.
-    async fn change_endpoint(&self, id: &str, change: &EndpointChange)
-    -> Result<bool, OutboxError>;
-
-    /// Publishes a test event for this endpoint alone. Returns `None` if the endpoint does not
-    /// exist.
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError>;
-
     /// Lists an endpoint's copies by ID, newest first. To get the next page, pass the last ID as
     /// `before`. Any producer can use the endpoint's ID as a key, so only copies for `tenant` are
     /// included.
@@ -226,6 +215,11 @@ pub struct EndpointDelivery {
     pub response: Option<String>,
     pub reason: Option<String>,
     pub error: Option<String>,
+}
+
+/// Generates the ID of an endpoint. IDs sort in the order of their creation.
+pub fn new_endpoint_id() -> String {
+    format!("ep_{}", Uuid::now_v7().simple())
 }
 
 /// Generates a Standard Webhooks secret of 24 bytes from the operating system's random source.

@@ -311,12 +311,6 @@ impl OutboxAdmin for MemoryStore {
         Ok(self.table().key_summaries(filter, limit))
     }
 
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
-        let skipped = self.table().skip_key(topic, key);
-        self.signal.raise();
-        Ok(Changed::from_rows(u64::from(skipped)))
-    }
-
     async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), OutboxError> {
         self.table().pause_key(topic, key, time);
         Ok(())

@@ -11,8 +11,8 @@ use uuid::Uuid;
 use super::{MemoryStore, Row};
 use outboxd_store::admin::waits::duration;
 use outboxd_store::{
-    Changed, Finished, FinishedMessage, HistoryEntry, OutboxAdmin as _, OutboxContents,
-    OutboxError, OutboxRecords as _, Period, Remnant, Selection,
+    Finished, FinishedMessage, HistoryEntry, OutboxAdmin as _, OutboxContents, OutboxError,
+    OutboxRecords as _, Period, Remnant,
 };
 
 impl MemoryStore {
@@ -79,15 +79,6 @@ impl OutboxContents for MemoryStore {
         let table = self.table();
         let rows = table.rows.iter().filter(|(id, _)| among.contains(&id.0)).take(window as usize);
         Ok(rows.filter(|(_, row)| is_copy(row)).map(|(id, _)| *id).collect())
-    }
-
-    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, OutboxError> {
-        if let Some(row) = self.table().rows.get_mut(&id).filter(|row| row.state == State::Dead) {
-            row.payload = payload.into();
-        }
-        self.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO)
-            .await
-            .map(Changed::from_rows)
     }
 
     async fn finished(

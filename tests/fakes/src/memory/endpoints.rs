@@ -86,6 +86,57 @@ impl StoredEndpoint {
 }
 
 impl Table {
+    pub(super) fn add_endpoint(&mut self, id: &str, new: &NewEndpoint) -> Result<(), OutboxError> {
+        new.check()?;
+        if self.targets(|endpoint| endpoint.tenant == new.tenant).count()
+            >= rules::ENDPOINTS_PER_TENANT_MAX
+        {
+            return Err(OutboxError::refused(rules::TOO_MANY));
+        }
+        let now_ms = self.now();
+        let NewEndpoint { tenant, url, topics, headers, secret } = new.clone();
+        let endpoint = Endpoint {
+            id: id.into(),
+            tenant,
+            url,
+            topics,
+            // `target_at` fills these in.
+            header_names: Vec::new(),
+            state: EndpointState::Enabled,
+            disabled_at_ms: None,
+            disabled_reason: None,
+            failing_since_ms: None,
+            last_error: None,
+            previous_secret_expires_at_ms: None,
+            revision: 1,
+            created_at_ms: now_ms,
+            updated_at_ms: now_ms,
+        };
+        self.endpoints
+            .insert(id.into(), StoredEndpoint { endpoint, headers, secrets: vec![secret] });
+        Ok(())
+    }
+
+    /// Returns whether the endpoint exists, and has `updated_at_ms` if that is set.
+    pub(super) fn change_endpoint(
+        &mut self,
+        id: &str,
+        updated_at_ms: Option<i64>,
+        change: &EndpointChange,
+    ) -> Result<bool, OutboxError> {
+        change.check()?;
+        let now_ms = self.now();
+        let Some(stored) = self.endpoints.get_mut(id) else { return Ok(false) };
+        if updated_at_ms.is_some_and(|at_ms| at_ms != stored.endpoint.updated_at_ms) {
+            return Ok(false);
+        }
+        stored.apply(change.clone(), now_ms);
+        if *change == EndpointChange::Delete {
+            self.endpoints.remove(id);
+        }
+        Ok(true)
+    }
+
     /// Returns the wanted endpoints with their headers and secrets, sorted by ID.
     fn targets(
         &self,
@@ -190,62 +241,6 @@ impl OutboxEndpoints for MemoryStore {
         Ok(table.endpoints.get(id).map(|stored| stored.target_at(table.now()).endpoint))
     }
 
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError> {
-        new.check()?;
-        let mut table = self.table();
-        if table.targets(|endpoint| endpoint.tenant == new.tenant).count()
-            >= rules::ENDPOINTS_PER_TENANT_MAX
-        {
-            return Err(OutboxError::refused(rules::TOO_MANY));
-        }
-        table.id_counter += 1;
-        let id = format!("ep_{:032x}", table.id_counter);
-        let now_ms = table.now();
-        let NewEndpoint { tenant, url, topics, headers, secret } = new.clone();
-        let endpoint = Endpoint {
-            id: id.clone(),
-            tenant,
-            url,
-            topics,
-            // `target_at` fills these in.
-            header_names: Vec::new(),
-            state: EndpointState::Enabled,
-            disabled_at_ms: None,
-            disabled_reason: None,
-            failing_since_ms: None,
-            last_error: None,
-            previous_secret_expires_at_ms: None,
-            revision: 1,
-            created_at_ms: now_ms,
-            updated_at_ms: now_ms,
-        };
-        table
-            .endpoints
-            .insert(id.clone(), StoredEndpoint { endpoint, headers, secrets: vec![secret] });
-        Ok(id)
-    }
-
-    async fn change_endpoint(
-        &self,
-        id: &str,
-        change: &EndpointChange,
-    ) -> Result<bool, OutboxError> {
-        change.check()?;
-        let mut table = self.table();
-        if *change == EndpointChange::Delete {
-            return Ok(table.endpoints.remove(id).is_some());
-        }
-        let now_ms = table.now();
-        let Some(stored) = table.endpoints.get_mut(id) else { return Ok(false) };
-        stored.apply(change.clone(), now_ms);
-        Ok(true)
-    }
-
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError> {
-        let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
-        Ok(Some(self.put(message(endpoint.test_event()?))))
-    }
-
     async fn endpoint_deliveries(
         &self,
         id: &str,
@@ -265,7 +260,7 @@ impl OutboxEndpoints for MemoryStore {
     }
 }
 
-fn message(Draft { topic, key, payload, headers, .. }: Draft) -> MemoryMessage {
+pub(super) fn message(Draft { topic, key, payload, headers, .. }: Draft) -> MemoryMessage {
     MemoryMessage { topic, key, payload: payload.into(), headers, ..MemoryMessage::default() }
 }
 

@@ -7,11 +7,13 @@ mod deploys;
 mod effects;
 mod endpoints;
 mod keys;
+mod operator_changes;
 mod outbox;
 mod records;
 mod replay;
 mod schedules;
 mod shared_limits;
+mod submissions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,6 +58,7 @@ pub(crate) struct Table {
     environment: Option<String>,
     deploys: deploys::Deploys,
     audit_log: Vec<Intervention>,
+    submissions: BTreeMap<uuid::Uuid, outboxd_store::Submission>,
     /// The aggregated counts for the charts.
     rollups: TallySheet,
     /// The time of each topic's last delivery, and of its failures.
@@ -132,6 +135,7 @@ impl MemoryStore {
             environment: None,
             deploys: deploys::Deploys::default(),
             audit_log: Vec::new(),
+            submissions: BTreeMap::new(),
             rollups: TallySheet::default(),
             facts: Default::default(),
             schedules: BTreeMap::new(),

@@ -16,6 +16,7 @@ use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
 
 use crate::fleet::SelectedOutboxes;
+use crate::form::Input;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
 use crate::operations::causes::Group;
@@ -66,6 +67,9 @@ pub async fn messages(
 ) -> PageResult {
     let Query(fields) = fields?;
     let mut across = selection.across();
+    if let Some(page) = ui::messages::rejected_search(&fields, &selection.routing())? {
+        return Ok(page);
+    }
     let search = ui::messages::MessageSearch::parse(&fields, &selection.routing())?;
     let terms = &search.terms;
     let filter = &search.filter;
@@ -91,7 +95,7 @@ pub async fn messages(
     let page_link = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);
     let body = html! {
         h1 { (search.title) }
-        (ui::messages::filter_form(terms, known_topics.iter()))
+        (ui::messages::filter_form(terms, &Input::default(), known_topics.iter()))
         div.head { (ui::messages::heading(found.count, events.iter().map(|event| &event.item), after, found.next)) }
         @if !found.counts.is_empty() {
             p.hint {

@@ -16,7 +16,7 @@ use crate::operations::activity::Activity;
 use crate::operations::format::number;
 use crate::problems::{LATE_MS, RelayProblem};
 use crate::query::Fields;
-use crate::ui::context::{outbox_field, relative, url};
+use crate::ui::context::{filter_fields, relative, url};
 use crate::ui::frame::{Page, PageResult};
 use crate::ui::layout::{link, period_switch, text};
 use crate::ui::{brokers, chart, plugins, status};
@@ -64,8 +64,8 @@ pub async fn show(
         )
     };
     let body = html! {
-        div #live-verdict data-live { (status::panel(&problems, total_hint)) }
-        section #live-activity data-live aria-labelledby="activity" {
+        div #live-verdict { (status::panel(&problems, total_hint)) }
+        section #live-activity aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
                 span.hint { "Attempts of this relay. An outbox's page shows those of all relays." }
@@ -75,8 +75,8 @@ pub async fn show(
         }
         section aria-labelledby="outboxes" {
             div.head { h2 #outboxes { "Outboxes" } span.hint { "Those that need attention come first." } }
-            form.filter.panel action=(relative("/")) { (outbox_field()) label { "Name contains " input name="name" value=[name_filter]; } button { "Show" } }
-            div #live-outboxes .panel data-live {
+            form.filter.panel action=(relative("/")) { (filter_fields()) label { "Name contains " input name="name" value=[name_filter]; } button { "Show" } }
+            div #live-outboxes .panel {
                 @if on_page.is_empty() { p.empty { "No outboxes match." } } @else { (table(on_page)) }
             }
             nav.actions aria-label="Pages of the list" {
@@ -87,10 +87,10 @@ pub async fn show(
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins on this relay" } }
-            div #live-plugins .panel data-live { (plugins::list(&loaded_plugins, any_outbox)) }
+            div #live-plugins .panel { (plugins::list(&loaded_plugins, any_outbox)) }
         }
     };
-    Ok(Page::new("Overview", body))
+    Ok(Page::new("Overview", body).live())
 }
 
 /// Sums this relay's attempts in the selected outboxes. Making a message's copies doesn't count as

@@ -1,9 +1,9 @@
--- Unblocks key $2 of topic $1 if the message at its head is dead or deleted, and notifies idle
--- relays. Returns a row if it did.
+-- Unblocks key $2 of topic $1 if its head is message $3, which is dead or deleted, and notifies
+-- idle relays. Returns a row if it did.
 -- The head is locked first, in the same order as by a settle, and is read under the lock. Otherwise
 -- a message that is being redriven would run at the same time as the next one.
 with seen as materialized (
-    select k.head from {keys} as k where k.topic = $1 and k.key = $2
+    select k.head from {keys} as k where k.topic = $1 and k.key = $2 and k.head = $3
 ),
 ended as materialized (
     select m.id

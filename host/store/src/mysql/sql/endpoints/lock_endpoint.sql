@@ -1,0 +1,7 @@
+-- Locks an endpoint, and matches no row if it is gone or has been changed.
+--   ?1 ID
+--   ?2 the time of its last change in milliseconds since the epoch, or null for any
+update {endpoints}
+set revision = revision
+where id = ?1
+    and (?2 is null or timestampdiff(microsecond, '1970-01-01', updated_at) div 1000 = ?2)

@@ -105,6 +105,27 @@ fn a_repeated_skip_spares_the_next_dead_letter_unless_it_is_named() {
 }
 
 #[test]
+fn a_message_that_is_skipped_erased_or_purged_no_longer_counts_toward_a_stop() {
+    let stage = Stage::any();
+    install(&stage, ORDERED);
+    for key in ["skipped", "erased"] {
+        publish(&stage, key, &json!({ "do": "cancel" }));
+    }
+    stage.outboxd(&["publish", "verbs", "--payload", r#"{"do": "cancel"}"#]).ok();
+    stage.outboxd(&["run", "--once"]).ok();
+    let failures = "select count(*) from outbox_tallies where slot_ms = 0 and slot = 1";
+    let count = || outboxd_test_support::sql::number(&stage.database, failures);
+    assert_eq!(count(), 3);
+
+    stage.outboxd(&["keys", "skip", "verbs", "skipped"]).ok();
+    assert_eq!(count(), 2);
+    stage.outboxd(&["purge", "--key", "erased", "--yes"]).ok();
+    assert_eq!(count(), 1);
+    stage.outboxd(&["purge", "--state", "dead", "--older-than", "0s"]).ok();
+    assert_eq!(count(), 0);
+}
+
+#[test]
 fn a_blocked_key_is_listed_and_continues_when_its_dead_letter_is_skipped() {
     let stage = Stage::any();
     install(&stage, ORDERED);

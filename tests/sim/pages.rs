@@ -1,8 +1,8 @@
 //! Crosses each real stop with each harmless situation. The stop pages within 15 minutes and
 //! without a gap, and the harmless situation alone never does.
 //!
-//! That holds for each relay, also just after a restart. Delivered messages are deleted at once. An ordinary run takes a sample of the pairs, and
-//! `OUTBOXD_ALL_PAIRS=1` runs all.
+//! That holds for each relay, also just after a restart. Delivered messages are deleted at once. An
+//! ordinary run takes a sample of the pairs, and `OUTBOXD_ALL_PAIRS=1` runs all.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -82,7 +82,9 @@ async fn forget_old_dead_letters(store: &dyn OutboxAdmin, older_than: Duration) 
     let old = time_range_before(older_than);
     let forget = async {
         let mut failed = store.statuses(&store.progress().await?.failed_ids()).await?;
-        failed.retain(|status| status.dead_at_ms.is_some_and(|at| old.contains(&at)));
+        failed.retain(|status| {
+            !status.is_head && status.dead_at_ms.is_some_and(|at| old.contains(&at))
+        });
         store.forget_failures(&Vec::from_iter(failed.iter().map(|status| status.id))).await
     };
     if let Err(error) = forget.await {

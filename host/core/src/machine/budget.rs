@@ -238,10 +238,15 @@ impl MemoryBudget {
         MemoryBudget {
             limit,
             calls: limit / 2,
-            reserve: (limit / 4).clamp((96 * MIB).min(limit / 2), 512 * MIB),
+            reserve: (limit / 4).clamp((112 * MIB).min(limit / 2), 512 * MIB),
 
             margin: (limit / 16).min(64 * MIB),
         }
+    }
+
+    /// Returns the part of the reserve that only the very first calls may use.
+    pub(super) fn lower_reserve(self) -> u64 {
+        self.reserve.midpoint(self.margin)
     }
 
     /// Returns how long a measurement stays useful if `spare` bytes may be taken without harm.

@@ -83,7 +83,7 @@ pub enum EndCause {
 enum Rank {
     /// The oldest call of the relay, or of a small plugin. It leaves the margin.
     First,
-    /// A plugin's oldest call, or any call of a small plugin. It leaves half of the reserve.
+    /// A plugin's oldest call, or any call of a small plugin. It leaves about half of the reserve.
     Preferred,
     /// It leaves the reserve, and stays within the budget.
     Ordinary,
@@ -244,7 +244,7 @@ impl Ledger {
     /// waits. Then any new payload would take that room.
     pub fn room_for_claims(&self, plugin: PluginId) -> Option<u64> {
         let is_waiting = self.waiting.values().any(|waiter| waiter.plugin == plugin);
-        (!is_waiting).then(|| self.left().saturating_sub(self.budget.reserve / 2))
+        (!is_waiting).then(|| self.left().saturating_sub(self.budget.lower_reserve()))
     }
 
     /// Returns whether the caller has to measure the memory, and call [`Ledger::set_left`].
@@ -302,8 +302,8 @@ impl Ledger {
         let bytes = request.bytes + call.room_for_copy(request);
         let floor = match rank {
             Rank::First => margin,
-            Rank::Preferred => reserve / 2,
-            Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => reserve / 2,
+            Rank::Preferred => self.budget.lower_reserve(),
+            Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => self.budget.lower_reserve(),
             Rank::Ordinary => reserve,
         };
         let new_bytes = match request.purpose {

@@ -228,7 +228,7 @@ fn calls_make_room_one_at_a_time_and_those_with_effects_only_if_all_wait() {
 fn waiting_calls_behind_one_that_hangs_make_room_for_another_plugin() {
     let mut relay = Relay::new(256);
     let stuck = relay.fill(UPLOADS);
-    assert_eq!(relay.grow(stuck[0], 50), Decision::Granted);
+    assert_eq!(relay.grow(stuck[0], 35), Decision::Granted);
     assert_eq!(relay.grow(stuck[1], 20), Decision::Wait);
     let other = relay.open(WEBHOOKS);
 

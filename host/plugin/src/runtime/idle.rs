@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::all_idle::HasIdleInstances;
 use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
 use super::reuse::Reuse;
@@ -24,33 +25,19 @@ const BUILT_IN_BYTES_MAX: usize = 2 << 20;
 #[derive(Default)]
 pub(crate) struct IdleInstances(Arc<Mutex<State>>);
 
-/// The versions that have idle instances.
-#[derive(Default)]
-pub(crate) struct AllIdleInstances(Mutex<Vec<Weak<Mutex<State>>>>);
-
-impl AllIdleInstances {
-    /// Drops them, because other instances need the room or the memory.
-    pub(crate) fn drop_all(&self) {
-        let versions = Vec::from_iter(self.0.lock().iter().filter_map(Weak::upgrade));
-        for version in versions {
-            let instances = std::mem::take(&mut version.lock().instances);
-            instances.into_iter().for_each(|idle| idle.instance.dispose());
-        }
-    }
-
-    fn add(&self, version: &Weak<Mutex<State>>) {
-        let mut versions = self.0.lock();
-        versions.retain(|other| other.strong_count() > 0 && !other.ptr_eq(version));
-        versions.push(version.clone());
-    }
-}
-
 #[derive(Default)]
 struct State {
     /// Ordered from the least to the most recently used.
     instances: Vec<IdleInstance>,
     /// Whether a task is running [`expire`].
     has_expiry_task: bool,
+}
+
+impl HasIdleInstances for Mutex<State> {
+    fn drop_all(&self) {
+        let instances = std::mem::take(&mut self.lock().instances);
+        instances.into_iter().for_each(|idle| idle.instance.dispose());
+    }
 }
 
 struct IdleInstance {
@@ -95,7 +82,7 @@ impl IdleInstances {
         if !state.has_expiry_task {
             state.has_expiry_task = true;
             let version = Arc::downgrade(&self.0);
-            sandbox.all_idle.add(&version);
+            sandbox.all_idle.add(version.clone());
             sandbox.threads().spawn(expire(version));
         }
     }

@@ -6,6 +6,7 @@
 //! and [`host_call`] runs its requests. [`verdict`] turns the way the call ended into an outcome;
 //! only the host can name the reason for a fault. [`batch`] is a call with many messages.
 
+mod all_idle;
 pub(crate) mod batch;
 pub(crate) mod batch_handler;
 pub(crate) mod bindings;

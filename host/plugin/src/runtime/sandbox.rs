@@ -20,9 +20,9 @@ use tokio::sync::Semaphore;
 use wasmtime::Engine;
 use wasmtime::component::Linker;
 
+use super::all_idle::AllIdleInstances;
 use super::call_state::CallState;
 use super::engine::{IDLE_BUILT_INS_MAX, Pooling, guest_engine, is_pool_nearly_full};
-use super::idle::AllIdleInstances;
 use super::pool_trim;
 use super::threads::GuestThreads;
 use super::ticker::Ticker;

@@ -1,8 +1,8 @@
 //! Decides which topics have stopped, from the facts that all relays have stored. Nothing here
 //! reads a clock or the database, so every relay gives the same answer.
 //!
-//! Only messages that began to fail after their topic's last delivery count. Earlier ones may be bad
-//! messages or departed customers, which also fail on a quiet night.
+//! Only messages that began to fail after their topic's last delivery count. Earlier ones may be
+//! bad messages or departed customers, which also fail on a quiet night.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -108,7 +108,8 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// Each failure is a topic, a tenant, and the minutes since it began. All topics have one plugin.
+    /// Each failure is a topic, a tenant, and the minutes since it began. All topics have one
+    /// plugin.
     fn stopped(failures: &[(&str, Option<&str>, u32)], deliveries: &[(&str, u32)]) -> Vec<String> {
         let failures = failures.iter().map(|(topic, tenant, minutes)| Failure {
             id: MessageId(uuid::Uuid::new_v4()),

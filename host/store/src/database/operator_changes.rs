@@ -9,7 +9,7 @@ use outboxd_core::endpoint_rules as rules;
 use serde_json::json;
 
 use super::endpoints::{publish_query, replace_nul};
-use super::records::audit_query;
+use super::records::{audit_query, forget_query};
 use super::{Database, Query, query};
 use crate::endpoints::rows::EndpointRow;
 use crate::endpoints::stored_text;
@@ -48,6 +48,8 @@ impl<D: Database> OutboxChanges for D {
                 query!(set_payload, id, payload)
             }
             OperatorChange::SkipKey { topic, key, dead_letter } => {
+                // A role that may not write the audit log may not write these facts either.
+                rest.extend(entry.map(|_| forget_query(self, &[dead_letter])));
                 query!(sql.skip_key, topic, key, dead_letter)
             }
             OperatorChange::ResumeKey { topic, key } => query!(sql.resume_key, topic, key),

@@ -95,8 +95,7 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn forget_failures(&self, ids: &[MessageId]) -> Result<(), OutboxError> {
-        let ids = Vec::from_iter(ids.iter().map(MessageId::to_string));
-        self.execute(query!(self.sql().forget_failures, ids, Fact::AGE_MAX)).await.map(drop)
+        self.execute(forget_query(self, ids)).await.map(drop)
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError> {
@@ -111,4 +110,9 @@ pub(super) fn audit_query(
     Intervention { id, who, via, action, what, changed, .. }: &Intervention,
 ) -> Query {
     query!(database.sql().write_audit_entry, id, who, via, action, what, *changed)
+}
+
+pub(super) fn forget_query(database: &impl Database, ids: &[MessageId]) -> Query {
+    let ids = Vec::from_iter(ids.iter().map(MessageId::to_string));
+    query!(database.sql().forget_failures, ids, Fact::AGE_MAX)
 }

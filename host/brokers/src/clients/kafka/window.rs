@@ -14,9 +14,9 @@
 //! near one. It must not grow faster there: Kafka accepts ten seconds of a quota at once, and then
 //! hardly reads for as long. A window that had doubled up to that burst would time out.
 //!
-//! A quota is for a client's requests to one broker, whatever their topics. So topics that are on the
-//! same brokers share a window. With one window for all, a slow broker's records would delay the
-//! topics on the other brokers.
+//! A quota is for a client's requests to one broker, whatever their topics. So topics that are on
+//! the same brokers share a window. With one window for all, a slow broker's records would delay
+//! the topics on the other brokers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -146,6 +146,38 @@ async fn an_edit_keeps_what_someone_else_has_changed_meanwhile() {
 }
 
 #[tokio::test]
+async fn an_edit_does_not_overwrite_a_hidden_value_that_has_changed_meanwhile() {
+    let outbox = FanOutFixture::new();
+    let id = with_headers(&outbox).await;
+    let page = open(&outbox, "update", &id).await;
+    let theirs = json!({ "Authorization": "theirs", "x-team": "b" });
+    outbox.post(&format!("endpoints/{id}/update"), json!({ "headers": theirs })).await;
+
+    let conflict = fill_in(&outbox.admin, &page, &[("replace.Authorization", "ours")]).await;
+    fill_in(&outbox.admin, &page, &[("replace.x-team", "c")]).await;
+
+    assert_eq!(conflict.status, 409);
+    assert_eq!(headers(&outbox, &id).await, json!({ "Authorization": "theirs", "x-team": "c" }));
+}
+
+#[tokio::test]
+async fn an_endpoint_that_was_disabled_again_is_not_enabled_from_the_earlier_page() {
+    let outbox = FanOutFixture::new();
+    let id = with_headers(&outbox).await;
+    let change = async |action| outbox.post(&format!("endpoints/{id}/{action}"), json!({})).await;
+    change("disable").await;
+    let (_, fields) =
+        get(&outbox.admin, &format!("/endpoints/{id}")).await.form("form.actions", &[]);
+    outbox.store.advance(Duration::from_secs(1));
+    change("enable").await;
+    change("disable").await;
+
+    submit(&outbox.admin, "/do/endpoints/enable", &fields).await;
+
+    assert_eq!(stored(&outbox, &id).await.endpoint.state, outboxd_store::EndpointState::Disabled);
+}
+
+#[tokio::test]
 async fn an_endpoints_page_says_that_no_plugin_would_send_its_test_event() {
     let outbox = FanOutFixture::new();
     let path = format!("/endpoints/{}", outbox.add_endpoint("acme").await);

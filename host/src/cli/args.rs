@@ -222,7 +222,7 @@ pub enum KeysCommand {
         keys: Vec<String>,
         /// Skip only this dead letter. A second skip of a key within a minute requires it
         #[arg(long, value_name = "ID")]
-        message: Option<uuid::Uuid>,
+        message: Option<outboxd_admin::operations::filter::IdPart>,
     },
     /// End a key's pause or backoff delay. For a paused topic, use "outboxd resume"
     Resume {

@@ -2,8 +2,9 @@
 
 use anyhow::bail;
 use outboxd_admin::operations::endpoints::tenants_of_keys;
+use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::{self, OperationError};
-use outboxd_core::MessageId;
+
 use outboxd_store::{Changed, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary};
 
 use super::args::{KeysArgs, KeysCommand};
@@ -16,7 +17,7 @@ use super::{output, user};
 pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     match args.command {
         Some(KeysCommand::Skip { topic, keys, message }) => {
-            return skip(global, &topic, &keys, message.map(MessageId)).await;
+            return skip(global, &topic, &keys, message).await;
         }
         Some(KeysCommand::Resume { topic, keys }) => return resume(global, &topic, &keys).await,
         None => {}
@@ -49,9 +50,15 @@ async fn skip(
     global: &Global,
     topic: &str,
     keys: &[String],
-    expected: Option<MessageId>,
+    expected: Option<IdPart>,
 ) -> anyhow::Result<()> {
     let store = change::open_store(global, Effect::Reversible).await?.admin;
+    let expected = match expected {
+        Some(part) => Some(
+            operations::find::one(&*store, &part).await?.map_err(|why| anyhow::anyhow!("{why}"))?,
+        ),
+        None => None,
+    };
     let by_expected = expected.map(|id| format!(" by {id}")).unwrap_or_default();
     let mut failures = Vec::new();
     for key in keys {

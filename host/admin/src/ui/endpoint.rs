@@ -31,6 +31,7 @@ pub async fn show(
     let obstacles = obstacles(&admin, &endpoint).await?;
     let buttons = html! {
         (hidden("id", &endpoint.id))
+        (super::endpoint_forms::version_field(&endpoint))
         (hidden("back", &page_path))
         @if endpoint.state == EndpointState::Enabled {
             a.button href=(url(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))]))) { "Replay…" }

@@ -2,7 +2,7 @@
 //!
 //! The edit form repeats each value that it showed in a hidden field. Only what differs from that
 //! is saved, and only if nobody else has changed it meanwhile. A header's value is never shown, so
-//! each header is a row that can be replaced or removed.
+//! each header is a row that can be replaced or removed. Such a value is repeated as a digest.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,12 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use maud::{Markup, html};
 use outboxd_core::endpoint_rules as rules;
 use outboxd_store::{Changed, Endpoint};
+use sha2::{Digest as _, Sha256};
 
 use super::context::{post_form, url};
 use super::endpoint::path;
@@ -30,6 +33,8 @@ use crate::query::Fields;
 /// The prefixes of the fields in an existing header's row. Its name follows.
 const REPLACE: &str = "replace.";
 const REMOVE: &str = "remove.";
+const DIGEST: &str = "digest.";
+const URL_DIGEST: &str = "url_digest";
 
 pub fn add_form(tenant: &str, input: &Input) -> Markup {
     let content = html! {
@@ -84,7 +89,7 @@ pub async fn show(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
-    Ok(edit_page(&named_in(&admin, &fields?.0).await?, None, &Input::default()))
+    edit_page(&admin, &named_in(&admin, &fields?.0).await?, None, &Input::default()).await
 }
 
 pub async fn update(
@@ -98,7 +103,7 @@ pub async fn update(
         Err(mistake) => {
             let input = Input::rejected(&fields, mistake)?;
             let typed_topics = edited_topics(&fields).map(|_| input.value("topics", ""));
-            Ok(edit_page(&endpoint, typed_topics, &input).into_response())
+            Ok(edit_page(&admin, &endpoint, typed_topics, &input).await?.into_response())
         }
     }
 }
@@ -115,7 +120,11 @@ async fn save_edits(
     let edits = header_edits(endpoint, fields);
     // A header's value is meant for the server that the form showed.
     let depends_on_url = url.is_some() || !matches!(&edits, Ok(edits) if edits.is_empty());
-    if depends_on_url && fields.get("shown_url") != Some(&endpoint.url) {
+    let digests = digests(admin, endpoint).await?;
+    let differs = |name: &str| {
+        fields.get(name).is_some_and(|shown| digests.get(name).is_none_or(|now| now != shown))
+    };
+    if depends_on_url && (fields.get("shown_url") != Some(&endpoint.url) || differs(URL_DIGEST)) {
         return Err(Mistake::of(
             "url",
             changed_elsewhere(&format!("the URL is now {}", endpoint.url)),
@@ -126,6 +135,10 @@ async fn save_edits(
         return Err(Mistake::of("topics", changed_elsewhere(&now)));
     }
     let edits = edits?;
+    if let Some(name) = edits.keys().find(|name| differs(&format!("{DIGEST}{name}"))) {
+        let why = changed_elsewhere(&format!("the header {name} has a new value"));
+        return Err(Mistake::of(&format!("{REPLACE}{name}"), why));
+    }
     url.map_or(Ok(()), rules::check_url).map_err(Mistake::invalid("url"))?;
     topics.as_deref().map_or(Ok(()), rules::check_topics).map_err(Mistake::invalid("topics"))?;
     if url.is_none() && topics.is_none() && edits.is_empty() {
@@ -141,6 +154,23 @@ async fn save_edits(
     let update = Update { url: url.map(Into::into), topics, headers };
     endpoints::update(store, operator, endpoint, update, IfChanged::Refuse).await.map_err(blame)?;
     Ok(Changed::Yes)
+}
+
+/// Returns the hidden fields that stand for the values that the form can't show. They include the
+/// signing secret, so that nobody can find a short value by trying all.
+async fn digests(
+    admin: &Admin,
+    endpoint: &Endpoint,
+) -> Result<BTreeMap<String, String>, RequestError> {
+    let mut digests = BTreeMap::new();
+    for target in admin.store.endpoint_targets(std::slice::from_ref(&endpoint.id)).await? {
+        let headers = target.headers.iter().map(|(name, value)| (format!("{DIGEST}{name}"), value));
+        for (field, value) in headers.chain([(URL_DIGEST.into(), &target.endpoint.url)]) {
+            let content = serde_json::json!([target.secrets.first(), field, value]).to_string();
+            digests.insert(field, BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(content)));
+        }
+    }
+    Ok(digests)
 }
 
 fn changed_elsewhere(now: &str) -> RequestError {
@@ -217,7 +247,13 @@ fn parse_topics(text: &str) -> Vec<String> {
 }
 
 /// Topics that were not edited are shown as they are now, or saving again would undo their change.
-fn edit_page(endpoint: &Endpoint, typed_topics: Option<&str>, input: &Input) -> Page {
+async fn edit_page(
+    admin: &Admin,
+    endpoint: &Endpoint,
+    typed_topics: Option<&str>,
+    input: &Input,
+) -> PageResult {
+    let digests = digests(admin, endpoint).await?;
     let topics = endpoint.topics.join("\n");
     let content = html! {
         h1 { "Edit this endpoint" }
@@ -225,6 +261,7 @@ fn edit_page(endpoint: &Endpoint, typed_topics: Option<&str>, input: &Input) -> 
         (subject(endpoint))
         (hidden("shown_url", &endpoint.url))
         (hidden("shown_topics", &topics))
+        @for (name, digest) in &digests { (hidden(name, digest)) }
         (hidden("back", &path(&endpoint.id)))
         div.filter { (input.line("New URL", "url", "", "unchanged if empty")) }
         div.filter { (input.area("Topics, one per line", "topics", typed_topics.unwrap_or(&topics), 3)) }
@@ -241,8 +278,8 @@ fn edit_page(endpoint: &Endpoint, typed_topics: Option<&str>, input: &Input) -> 
             a.button href=(url(path(&endpoint.id))) { "Back" }
         }
     };
-    Page::new("Edit the endpoint", post_form("/do/endpoints/update", "panel pad question", content))
-        .with_status_of(input)
+    let form = post_form("/do/endpoints/update", "panel pad question", content);
+    Ok(Page::new("Edit the endpoint", form).with_status_of(input))
 }
 
 fn new_header_row(input: &Input) -> Markup {

@@ -46,7 +46,7 @@ pub async fn named_in(admin: &Admin, fields: &Fields) -> Result<Endpoint, Reques
 pub fn subject(endpoint: &Endpoint) -> Markup {
     html! {
         (hidden("id", &endpoint.id))
-        (hidden(VERSION_FIELD, &endpoint.updated_at_ms.to_string()))
+        (version_field(endpoint))
         dl.facts {
             dt { "tenant" } dd { (text(&endpoint.tenant, 255)) }
             dt { "endpoint" } dd { code { (text(&endpoint.id, 255)) } }
@@ -55,7 +55,11 @@ pub fn subject(endpoint: &Endpoint) -> Markup {
     }
 }
 
-/// Whether nobody has changed the endpoint since its [`subject`] was rendered.
+pub fn version_field(endpoint: &Endpoint) -> Markup {
+    hidden(VERSION_FIELD, &endpoint.updated_at_ms.to_string())
+}
+
+/// Whether nobody has changed the endpoint since its [`version_field`] was rendered.
 pub fn is_as_shown(endpoint: &Endpoint, fields: &Fields) -> bool {
     fields.get(VERSION_FIELD) == Some(&endpoint.updated_at_ms.to_string())
 }
@@ -91,9 +95,15 @@ pub async fn act(
         }
         found => found?,
     };
-    // Each button is shown in only one state.
+    // Each button is shown in only one state. The endpoint may have left it and returned since.
+    let has_changed = fields.get(VERSION_FIELD).is_some() && !is_as_shown(&endpoint, &fields);
     let is_current = match action {
         EndpointAction::Delete => is_as_shown(&endpoint, &fields),
+        EndpointAction::Enable | EndpointAction::Resend | EndpointAction::Disable
+            if has_changed =>
+        {
+            false
+        }
         EndpointAction::Enable | EndpointAction::Resend => {
             endpoint.state == EndpointState::Disabled
         }

@@ -46,6 +46,8 @@ const THROTTLE_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// Kafka counts as throttling for this long after it last said so. It may not respond again until
 /// its quota period has passed.
 const THROTTLE_LIFETIME: Duration = Duration::from_secs(12);
+/// For this long after it has throttled, the window grows only slowly. The quota is still there.
+const QUOTA_MEMORY: Duration = Duration::from_secs(300);
 /// From this throttle time on, only one record is in flight.
 const LONG_THROTTLE_TIME: Duration = Duration::from_millis(50);
 const WAIT_EXTENSION: u32 = 4;
@@ -229,7 +231,7 @@ impl Window {
         }
         let round_trip = state.round_trip.map_or(Duration::ZERO, |(time, _)| time);
         let mut bytes = state.recent.bytes_in((WINDOW_DURATION + round_trip).min(DURATION_MAX));
-        if !throttle.is_some_and(Throttle::is_recent) {
+        if throttle.is_none_or(|throttle| throttle.at.elapsed() >= QUOTA_MEMORY) {
             bytes = bytes.max(state.latest.bytes_in((ROUND_TRIPS * round_trip).min(DURATION_MAX)));
         }
         let wanted = BYTES_MAX.min((bytes as usize).max(BYTES_MIN) + state.extra);

@@ -1,11 +1,12 @@
 //! Makes calls wait for memory. The pure [`Ledger`] decides, and this module measures and waits.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, select};
 use outboxd_core::machine::{
     CallId, Decision, EndCause, Ledger, MemoryBudget, PluginId, Purpose, Request, Shortage,
 };
@@ -174,6 +175,7 @@ impl CallMemory {
         let Account { shared, id, queue_time, waited, error, is_unwanted, .. } = &*self.0;
         let noted = |cause| *error.get_or_init(|| cause);
         let mut waiting = None;
+        let mut freeing = None;
         let mut is_after_freeing = false;
         loop {
             let asked_at = now();
@@ -183,7 +185,7 @@ impl CallMemory {
                 .measured_state(is_after_freeing, asked_at)
                 .ledger
                 .ask(*id, request, asked_at);
-            is_after_freeing = match decision {
+            let must_free = match decision {
                 Decision::Granted => return Ok(()),
                 Decision::End(cause) => {
                     return Err(noted(OutOfMemory::Ended { cause, limit: shared.budget.limit }));
@@ -192,9 +194,18 @@ impl CallMemory {
                 Decision::Wait => false,
             };
             let waiting = waiting.get_or_insert_with(|| Waiting::start(&self.0, asked_at));
-            if is_after_freeing {
-                queue_time.count_in_steps((shared.free_unused)()).await;
+            is_after_freeing = false;
+            if must_free {
+                // Another call may end meanwhile, so that this one needn't wait for it.
+                let freed = freeing.get_or_insert_with(&shared.free_unused);
+                let woken = pin!(waiting.waker.notified());
+                is_after_freeing = matches!(
+                    queue_time.count_in_steps(select(freed, woken)).await,
+                    Either::Left(_)
+                );
+                freeing.take_if(|_| is_after_freeing);
             } else {
+                freeing = None;
                 waiting.note(request, asked_at);
                 let woken = tokio::time::timeout(ASK_INTERVAL, waiting.waker.notified());
                 queue_time.count_in_steps(woken).await.ok();

@@ -199,7 +199,7 @@ impl Ledger {
             return Decision::Wait;
         }
         let remedy = self.remedy(id, rank, missing);
-        if !request.is_after_freeing && (is_new_wait || remedy.is_some()) {
+        if !request.is_after_freeing && ((is_new_wait && rank == Rank::First) || remedy.is_some()) {
             return Decision::FreeUnused;
         }
         match remedy {

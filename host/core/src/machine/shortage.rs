@@ -44,7 +44,9 @@ impl Shortage {
     /// Returns how to raise the limit.
     pub fn advice(self) -> &'static str {
         match self {
-            Shortage::Memory => "raise the container's memory limit, or systemd's MemoryMax",
+            Shortage::Memory => {
+                "raise the container's memory limit, systemd's MemoryMax, or relay.memory if you set it"
+            }
             Shortage::AddressSpace => "raise \"ulimit -v\", or systemd's LimitAS",
             Shortage::Processes => {
                 "raise the container's pids limit, \"ulimit -u\", or systemd's TasksMax"

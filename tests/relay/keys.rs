@@ -101,20 +101,26 @@ fn a_repeated_skip_spares_the_next_dead_letter_unless_it_is_named() {
     assert!(skip(&["--message", &first]).fails(1).contains("is not blocked by"));
 
     assert_eq!(keys(&stage, "blocked")[0]["head"], json!(second));
-    skip(&["--message", &second]).ok();
+    skip(&["--message", &second[second.len() - 8..]]).ok();
 }
 
 #[test]
 fn a_message_that_is_skipped_erased_or_purged_no_longer_counts_toward_a_stop() {
     let stage = Stage::any();
     install(&stage, ORDERED);
-    for key in ["skipped", "erased"] {
+    for key in ["skipped", "erased", "gone"] {
         publish(&stage, key, &json!({ "do": "cancel" }));
     }
     stage.outboxd(&["publish", "verbs", "--payload", r#"{"do": "cancel"}"#]).ok();
     stage.outboxd(&["run", "--once"]).ok();
     let failures = "select count(*) from outbox_tallies where slot_ms = 0 and slot = 1";
     let count = || outboxd_test_support::sql::number(&stage.database, failures);
+    outboxd_test_support::sql::execute(
+        &stage.database,
+        "delete from outbox where outbox.key = 'gone'",
+    );
+    assert_eq!(count(), 4);
+    stage.outboxd(&["purge", "--topic", "verbs", "--state", "delivered", "--yes"]).ok();
     assert_eq!(count(), 3);
 
     stage.outboxd(&["keys", "skip", "verbs", "skipped"]).ok();

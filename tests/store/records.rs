@@ -21,7 +21,7 @@ on_every_store! {
     a_redrive_can_be_undone_except_where_a_key_would_be_blocked
     audit_entries_are_listed_unchanged_and_newest_first
     rollups_of_relays_that_write_at_once_add_up
-    the_latest_of_each_fact_is_kept_until_it_is_forgotten_or_too_old
+    the_last_delivery_and_each_first_failure_are_kept_until_forgotten_or_too_old
 }
 
 mod aged {
@@ -296,7 +296,9 @@ async fn rollups_older_than_their_period_are_deleted(store: TestStore) {
     assert_eq!(store.execute("delete from outbox_tallies where cause = 'old'").await.unwrap(), 1);
 }
 
-async fn the_latest_of_each_fact_is_kept_until_it_is_forgotten_or_too_old(store: TestStore) {
+async fn the_last_delivery_and_each_first_failure_are_kept_until_forgotten_or_too_old(
+    store: TestStore,
+) {
     let [plain, webhook] = [(); 2].map(|()| MessageId(uuid::Uuid::new_v4()));
     let fact = |event, hours| Fact { topic: "é".into(), event, age: hours * HOUR };
     let failed =
@@ -320,6 +322,7 @@ async fn the_latest_of_each_fact_is_kept_until_it_is_forgotten_or_too_old(store:
     assert_eq!(read().await, []);
 
     write(&[fact(failed(plain, None), 1), fact(failed(webhook, Some("ep_1")), 2)]).await;
+    write(&[fact(failed(plain, None), 0)]).await;
     let all = [(1, failed(plain, None)), (2, failed(webhook, Some("ep_1"))), (3, Event::Delivered)];
     assert_eq!(read().await, all);
     assert_eq!(store.admin.tallies(Period::Day).await.unwrap().rows, []);

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::{Lineage, MessageId, reason_of_quoting_cause};
-use outboxd_store::{Extent, Intervention, OutboxAdmin, OutboxError, Period, Remnant};
+use outboxd_store::{Extent, Fact, Intervention, OutboxAdmin, OutboxError, Period, Remnant};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -53,6 +53,8 @@ pub(super) struct Remnants {
     keys: BTreeSet<String>,
     endpoints: BTreeSet<String>,
     erased: BTreeSet<MessageId>,
+    /// The topics that the erasure names.
+    topics: Vec<String>,
     /// The messages whose replace keys are erased.
     replaced: Vec<MessageId>,
     audit_log: Vec<Intervention>,
@@ -74,7 +76,7 @@ impl Remnants {
         let is_impersonal =
             keys.is_empty() && search.headers.is_empty() && search.text.is_none() && !is_by_id;
         if is_impersonal {
-            return Ok(Remnants::default());
+            return Ok(Remnants { topics: search.topics.clone(), ..Remnants::default() });
         }
         let audit_log = match store.interventions(AUDIT_ENTRIES_MAX).await {
             // A role may lack the privilege to read the audit log.
@@ -130,6 +132,20 @@ impl Remnants {
         self.replaced.extend(ids);
     }
 
+    /// Keeps the erased messages from counting toward a stop. Erasing a topic also covers its failed
+    /// messages that were cancelled or replaced, which an operator can't reach in any other way.
+    async fn forget_failures(&self, store: &dyn OutboxAdmin) -> Result<(), OutboxError> {
+        let progress = store.progress().await?;
+        let remaining = store.failed_messages(&progress.failed_ids()).await?;
+        let is_erased = |fact: &Fact| {
+            let id = fact.failed_id()?;
+            let is_named = self.topics.iter().any(|topic| Fact::topic_name(topic) == fact.topic);
+            let is_gone = is_named && remaining.iter().all(|message| message.id != id);
+            (is_gone || self.erased.contains(&id)).then_some(id)
+        };
+        store.forget_failures(&Vec::from_iter(progress.facts.iter().filter_map(is_erased))).await
+    }
+
     /// Erases the remnants, and returns a warning for each kind that could not be erased.
     pub async fn erase(&self, store: &dyn OutboxAdmin) -> Vec<String> {
         let keys = Vec::from_iter(self.keys.iter().cloned());
@@ -160,9 +176,7 @@ impl Remnants {
             ("the WAL", vec![Remnant::Wal]),
         ];
         let erase_causes = async {
-            let mut failed = store.progress().await?.failed_ids();
-            failed.retain(|id| self.erased.contains(id));
-            store.forget_failures(&failed).await?;
+            self.forget_failures(store).await?;
             LiveCauses::load(store).await?.erase_others(store).await
         };
         let mut results = vec![("the failure counts", erase_causes.await)];

@@ -73,8 +73,8 @@ pub trait OutboxRecords: Send + Sync {
     /// time slots that are older than their period. No two of `tallies` may have the same topic and
     /// cause.
     ///
-    /// The same write stores `facts`, of which no two may have the same topic and event. Where such
-    /// a fact is stored already, the later one stays.
+    /// The same write stores `facts`, of which no two may have the same topic and event. Of a
+    /// topic's deliveries, the latest stays. A failure keeps its first time, also after a redrive.
     async fn add_tallies(&self, tallies: &[Tally], facts: &[Fact]) -> Result<(), OutboxError>;
 
     /// Reads the facts that all relays have stored.

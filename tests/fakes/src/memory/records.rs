@@ -168,7 +168,9 @@ impl OutboxRecords for MemoryStore {
         for Fact { topic, event, age } in facts {
             let at = now - milliseconds(*age);
             let stored = table.facts.entry((topic.clone(), event.clone())).or_insert(at);
-            *stored = at.max(*stored);
+            if *event == Event::Delivered {
+                *stored = at.max(*stored);
+            }
         }
         Ok(())
     }

@@ -8,4 +8,4 @@ values ?2
 on duplicate key update
     delivered = delivered + values(delivered),
     failed = failed + values(failed),
-    waited_ms = greatest(waited_ms, values(waited_ms))
+    waited_ms = if(slot_ms = 0 and slot = 1, waited_ms, greatest(waited_ms, values(waited_ms)))

@@ -32,4 +32,4 @@ order by r.slot_ms, r.slot, r.topic, r.cause
 on conflict (slot_ms, slot, topic, cause{and_tenant}) do update
 set delivered = t.delivered + excluded.delivered,
     failed = t.failed + excluded.failed,
-    waited_ms = greatest(t.waited_ms, excluded.waited_ms)
+    waited_ms = case when (t.slot_ms, t.slot) = (0, 1) then t.waited_ms else greatest(t.waited_ms, excluded.waited_ms) end

@@ -24,4 +24,4 @@ where true
 on conflict (slot_ms, slot, topic, cause) do update
 set delivered = t.delivered + excluded.delivered,
     failed = t.failed + excluded.failed,
-    waited_ms = max(t.waited_ms, excluded.waited_ms)
+    waited_ms = case when (t.slot_ms, t.slot) = (0, 1) then t.waited_ms else max(t.waited_ms, excluded.waited_ms) end

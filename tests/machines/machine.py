@@ -44,7 +44,8 @@ static void *ask_for_huge_pages(void *unused) {
         unsigned long from, to, inode;
         char line[512];
         while (maps && fgets(line, sizeof line, maps))
-            if (sscanf(line, "%lx-%lx %*s %*s %*s %lu", &from, &to, &inode) == 3 && !inode) madvise((void *)from, to - from, MADV_HUGEPAGE);
+            if (sscanf(line, "%lx-%lx %*s %*s %*s %lu", &from, &to, &inode) == 3 && !inode)
+                madvise((void *)from, to - from, MADV_HUGEPAGE);
         if (maps) fclose(maps);
     }
     return unused;

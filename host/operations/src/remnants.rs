@@ -132,8 +132,9 @@ impl Remnants {
         self.replaced.extend(ids);
     }
 
-    /// Keeps the erased messages from counting toward a stop. Erasing a topic also covers its failed
-    /// messages that were cancelled or replaced, which an operator can't reach in any other way.
+    /// Keeps the erased messages from counting toward a stop. Erasing a topic also covers its
+    /// failed messages that were cancelled or replaced, which an operator can't reach in any other
+    /// way.
     async fn forget_failures(&self, store: &dyn OutboxAdmin) -> Result<(), OutboxError> {
         let progress = store.progress().await?;
         let remaining = store.failed_messages(&progress.failed_ids()).await?;

@@ -1,5 +1,5 @@
-//! The receivers in `docs/guides/idempotent-receivers.md` do the work of a message once, even if it
-//! comes many times. The code is taken from the page.
+//! The receivers in `examples/idempotent-receivers.md` do the work of a message once, even if it
+//! comes many times. Their table is taken from the guide.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -20,7 +20,10 @@ use outboxd_test_support::docs::block;
 use outboxd_test_support::sql::{execute, number, tcp_url};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-const PAGE: &str = include_str!("../../docs/guides/idempotent-receivers.md");
+const PAGE: &str = concat!(
+    include_str!("../../docs/guides/idempotent-receivers.md"),
+    include_str!("examples/idempotent-receivers.md")
+);
 
 /// A receiver in its own process group.
 struct Receiver(Child);

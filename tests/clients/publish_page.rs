@@ -18,7 +18,8 @@ use outboxd_test_support::stage::Stage;
 
 const PAGE: &str = concat!(
     include_str!("../../docs/guides/publishing-sql.md"),
-    include_str!("../../docs/guides/migrations.md")
+    include_str!("../../docs/guides/migrations.md"),
+    include_str!("examples/publishing-sql.md")
 );
 
 /// A shop with a table of orders. Two orders with the same number make the commit fail.

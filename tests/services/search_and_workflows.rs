@@ -12,7 +12,8 @@ use outboxd_test_support::tools::tool;
 
 use crate::opensearch::OpenSearch;
 
-const PAGE: &str = include_str!("../../docs/guides/caches-and-search.md");
+const PAGE: &str =
+    concat!(include_str!("../../docs/guides/caches-and-search.md"), include_str!("examples.md"));
 
 #[test]
 #[ignore = "needs OpenSearch: tests/long servers"]

@@ -37,7 +37,8 @@ fn node(project: &Project, drivers: &[&str]) {
          mkdir -p shop/node_modules
          mv js shop/node_modules/outboxd-client
          cp {root:?}/tests/clients/frameworks/node/shop.mjs shop
-         cat {root:?}/docs/guides/publishing-typescript.md > guides.md"
+         cat {root:?}/docs/guides/publishing-typescript.md > guides.md
+         cat {root:?}/tests/clients/examples/publishing-typescript.md >> guides.md"
     ));
     each_driver(project, "node shop/shop.mjs", drivers);
 }

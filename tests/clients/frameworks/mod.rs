@@ -17,7 +17,10 @@ use outboxd_test_support::sql::{Session, database_name, execute, number};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::{binary, repository, wait_for};
 
-const PAGE: &str = include_str!("../../../docs/guides/frameworks.md");
+const PAGE: &str = concat!(
+    include_str!("../../../docs/guides/frameworks.md"),
+    include_str!("../examples/frameworks.md")
+);
 
 const SHOP_TABLES: &str = "
     create table customers (id bigint primary key, name text);

@@ -16,7 +16,10 @@ use outboxd_test_support::wait_for;
 use super::{PAGE, Project, SHOP_TABLES, recipe, with_line};
 use crate::idempotency_page::post;
 
-const GUIDE: &str = include_str!("../../../docs/guides/idempotent-receivers.md");
+const GUIDE: &str = concat!(
+    include_str!("../../../docs/guides/idempotent-receivers.md"),
+    include_str!("../examples/idempotent-receivers.md")
+);
 const RESOURCES: &str = "src/main/resources";
 
 /// The imports that the guides leave to an IDE.

@@ -21,10 +21,14 @@ HEADINGS = {"postgres": "PostgreSQL", "mysql": "MySQL and MariaDB", "sqlite": "S
 
 
 def blocks(page: str, heading: str, language: str) -> list[str]:
-    """The code blocks between a heading of a page below docs/ and the next heading."""
-    text = (REPOSITORY / "docs" / page).read_text()
-    section = re.split(r"\n##+ ", re.split(rf"\n##+ {re.escape(heading)}\n", text)[1])[0]
-    return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
+    """The code blocks between a heading and the next one, in a page below docs/ and then in its further examples."""
+    files = [REPOSITORY / "docs" / page, REPOSITORY / "tests/clients/examples" / Path(page).name]
+    found: list[str] = []
+    for text in (file.read_text() for file in files if file.exists()):
+        for rest in re.split(rf"\n##+ {re.escape(heading)}\n", text)[1:2]:
+            found += re.findall(rf"```{language}\n(.*?)```", re.split(r"\n##+ ", rest)[0], re.DOTALL)
+    assert found, f"{page} has no {language} under {heading!r}"
+    return found
 
 
 def mariadb(script: str, *arguments: str) -> None:

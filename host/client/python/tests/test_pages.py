@@ -23,6 +23,13 @@ def examples(page: Path) -> list[str]:
     return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
 
 
+def examples_of_the_guide() -> list[str]:
+    """The guide's own blocks, and the further examples that it links to."""
+    guides = Path(os.environ["GUIDES"])
+    folders = [guides, guides.parents[1] / "tests/clients/examples"]
+    return [example for folder in folders for example in examples(folder / "publishing-python.md")]
+
+
 def test_the_readme_publishes(tmp_path: Path) -> None:
     example = examples(Path(__file__).parent.parent / "README.md")[0]
     outboxd = os.environ["OUTBOXD"]
@@ -58,7 +65,7 @@ class DjangoOrder:
     ],
 )
 def test_the_page_on_publishing_places_an_order(comment: str, driver: str, order: object) -> None:
-    [example] = [each for each in examples(Path(os.environ["GUIDES"], "publishing-python.md")) if comment in each]
+    [example] = [each for each in examples_of_the_guide() if comment in each]
     names: dict[str, Any] = {"Order": order}
     exec(example, names)
     number = randint(1 << 20, (1 << 31) - 1)
@@ -78,7 +85,7 @@ def test_the_page_on_publishing_places_an_order(comment: str, driver: str, order
 
 
 def test_the_guide_encodes_a_set_with_its_hook() -> None:
-    [example] = [each for each in examples(Path(os.environ["GUIDES"], "publishing-python.md")) if "default=" in each]
+    [example] = [each for each in examples_of_the_guide() if "default=" in each]
     names: dict[str, Any] = {}
     exec(example, names)
 

@@ -226,7 +226,7 @@ fn decode_message(row: Row) -> sqlx::Result<Message> {
     })
 }
 
-/// Runs the example in the testing guide as a doctest.
+/// Runs the example that the testing guide links to as a doctest.
 #[cfg(doctest)]
-#[doc = include_str!("../../../../docs/guides/testing.md")]
+#[doc = include_str!("../../../../tests/clients/examples/testing.md")]
 struct Guide;

@@ -12,7 +12,10 @@ from urllib.parse import urlsplit
 
 DRIVER, URL, TABLE, ORDER = *sys.argv[1:4], int(sys.argv[4])
 ADDRESS = urlsplit(URL)
-GUIDE = (Path(__file__).resolve().parents[4] / "docs/guides/publishing-python.md").read_text()
+REPOSITORY = Path(__file__).resolve().parents[4]
+GUIDE = "".join(
+    (REPOSITORY / folder / "publishing-python.md").read_text() for folder in ("docs/guides", "tests/clients/examples")
+)
 
 
 def example(marker: str, **names: object) -> dict[str, Any]:

@@ -72,7 +72,7 @@ struct Committed {
 
 fn round<DB: OutboxDatabase>(url: Option<String>) {
     let seed = Seed::of_run();
-    println!("OUTBOXD_CHAOS_SEED={}", seed.0);
+    println!("OUTBOXD_SEED={}", seed.0);
     let stage = Stage::new(url, LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
     let committed = Arc::new(Committed::default());
     let stop = AtomicBool::new(false);

@@ -5,7 +5,7 @@
 //! The first group of modules is the harness, and `round.rs` is the place to start. The second
 //! group has the tests.
 //!
-//! `OUTBOXD_CHAOS_SEED=N` repeats the faults of a run. `OUTBOXD_CHAOS_MINUTES=M` repeats rounds for
+//! `OUTBOXD_SEED=N` repeats the faults of a run. `OUTBOXD_CHAOS_MINUTES=M` repeats rounds for
 //! that long, and prints their totals.
 
 mod checker;

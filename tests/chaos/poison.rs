@@ -38,7 +38,7 @@ fn a_poison_message_kills_at_most_three_relays_and_is_the_only_dead_letter_on_sq
 
 fn poison(stage: Stage) {
     let seed = Seed::of_run();
-    println!("OUTBOXD_CHAOS_SEED={}", seed.0);
+    println!("OUTBOXD_SEED={}", seed.0);
     let producers = Producers::start(&stage, stage.database(), seed);
     let database = stage.database();
     let poison = if database.starts_with("sqlite") {

@@ -224,7 +224,7 @@ impl Round {
         let mut missing_events = None::<Vec<RareEvent>>;
         let mut spare_rounds = 4;
         loop {
-            println!("OUTBOXD_CHAOS_SEED={}", seed.0);
+            println!("OUTBOXD_SEED={}", seed.0);
             run.seeds = format!("{}..{}", first.0, seed.0);
             let round = run_round(seed);
             round.add_to(&mut run.sums);
@@ -383,7 +383,7 @@ impl Round {
             let seed = self.seed.0;
             let kept = stage.keep();
             println!(
-                "{text}logs, histories, deliveries and faults are in {kept:?}; OUTBOXD_CHAOS_SEED={seed} repeats the faults"
+                "{text}logs, histories, deliveries and faults are in {kept:?}; OUTBOXD_SEED={seed} repeats the faults"
             );
             self.failure = Some(text);
         }

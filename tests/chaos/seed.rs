@@ -10,10 +10,10 @@ use fastrand::Rng;
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// Reads `OUTBOXD_CHAOS_SEED` to repeat a run; without it every run has a new seed.
+    /// Reads `OUTBOXD_SEED` to repeat a run; without it every run has a new seed.
     pub fn of_run() -> Seed {
-        match std::env::var("OUTBOXD_CHAOS_SEED") {
-            Ok(text) => Seed(text.trim().parse().expect("OUTBOXD_CHAOS_SEED is a whole number")),
+        match std::env::var("OUTBOXD_SEED") {
+            Ok(text) => Seed(text.trim().parse().expect("OUTBOXD_SEED is a whole number")),
             Err(_) => {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
                 Seed(u64::try_from(now.as_millis()).expect("fits"))

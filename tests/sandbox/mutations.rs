@@ -1,5 +1,5 @@
 //! Corrupts a plugins folder at random. `OUTBOXD_MUTATIONS=10000` sets the number of changes. A
-//! failure prints its seed, and `OUTBOXD_MUTATIONS_SEED` replays it.
+//! failure prints its seed, and `OUTBOXD_SEED` replays it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -71,8 +71,8 @@ fn corrupt(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
 #[tokio::test]
 async fn a_good_plugin_loads_and_serves_beside_corrupted_files() {
     let mutations = number("OUTBOXD_MUTATIONS").unwrap_or(300);
-    let seed = number("OUTBOXD_MUTATIONS_SEED").unwrap_or_else(|| fastrand::u64(..));
-    println!("OUTBOXD_MUTATIONS_SEED={seed}");
+    let seed = number("OUTBOXD_SEED").unwrap_or_else(|| fastrand::u64(..));
+    println!("OUTBOXD_SEED={seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     let dir = tempfile::tempdir().unwrap();
     let good = [build(OK), build(&cancels("junk")), large("junk")];

@@ -7,7 +7,7 @@
 //! invariants of the lease protocol after every statement. Then all faults end, and every message
 //! must be delivered or dead-lettered.
 //!
-//! `OUTBOXD_SIM_SEED=7 cargo test --workspace --no-default-features --test sim` replays one seed.
+//! `OUTBOXD_SEED=7 cargo test --workspace --no-default-features --test sim` replays one seed.
 //! `OUTBOXD_SIM_SECONDS=600` tries new seeds for that long, and also checks that they reach every
 //! rare path.
 
@@ -43,7 +43,7 @@ const REPEATED: u64 = 2;
 fn run(seed: u64, scenario: world::Scenario) -> Counters {
     let outcome = std::panic::catch_unwind(|| world::run(seed, scenario));
     outcome.unwrap_or_else(|_| {
-        panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SIM_SEED={seed}")
+        panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SEED={seed}")
     })
 }
 
@@ -51,7 +51,7 @@ fn run(seed: u64, scenario: world::Scenario) -> Counters {
 /// `OUTBOXD_SIM_SECONDS`, they are at least `seeds_min` new seeds, and more until the time is over.
 fn for_each_seed(seeds_min: u64, mut run: impl FnMut(u64)) {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    if let Some(seed) = number("OUTBOXD_SIM_SEED") {
+    if let Some(seed) = number("OUTBOXD_SEED") {
         return run(seed);
     }
     let time = Duration::from_secs(number("OUTBOXD_SIM_SECONDS").unwrap_or(0));
@@ -84,8 +84,7 @@ fn run_many(scenario: world::Scenario) -> Counters {
 /// Returns whether enough seeds run to reach every rare path. The invariants are checked either
 /// way.
 fn runs_all_seeds() -> bool {
-    std::env::var_os("OUTBOXD_SIM_SECONDS").is_some()
-        && std::env::var_os("OUTBOXD_SIM_SEED").is_none()
+    std::env::var_os("OUTBOXD_SIM_SECONDS").is_some() && std::env::var_os("OUTBOXD_SEED").is_none()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! operator could write such rows, and an adopted table could contain them.
 //!
 //! `OUTBOXD_ODD_ROWS=1000 cargo test -p outboxd-store --test store odd_rows` tries 1000 outboxes of
-//! each kind. `OUTBOXD_ODD_SEED` repeats the one that a failure names.
+//! each kind. `OUTBOXD_SEED` repeats the one that a failure names.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -325,7 +325,7 @@ fn random_transition(rng: &mut Rng) -> Transition {
 /// The seeds to try: a number of them, or the one that was asked for.
 fn seeds() -> Vec<u64> {
     let number = |name: &str| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    match number("OUTBOXD_ODD_SEED") {
+    match number("OUTBOXD_SEED") {
         Some(seed) => vec![seed],
         None => (0..number("OUTBOXD_ODD_ROWS").unwrap_or(OUTBOXES)).collect(),
     }
@@ -338,7 +338,7 @@ macro_rules! odd_row_tests {
         $(#[$ignore])?
         async fn $kind() {
             for seed in seeds() {
-                println!("OUTBOXD_ODD_SEED={seed}");
+                println!("OUTBOXD_SEED={seed}");
                 let mut rng = Rng::with_seed(seed);
                 let $rng = &mut rng;
                 let fixture = $outbox.await;

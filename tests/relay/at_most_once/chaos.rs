@@ -1,5 +1,5 @@
 //! Relays and the database are killed, connections are cut and versions are deployed, while
-//! messages keep coming. `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_CHAOS_SEED`
+//! messages keep coming. `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_SEED`
 //! repeats its faults.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ fn nothing_arrives_twice_on_mysql() {
 
 fn run(database: &str, stage: Stage, proxy: &Proxy, crash_database: impl Fn()) {
     use Fault::*;
-    let seed = setting("OUTBOXD_CHAOS_SEED").unwrap_or_else(|| fastrand::u64(..));
+    let seed = setting("OUTBOXD_SEED").unwrap_or_else(|| fastrand::u64(..));
     let mut dice = fastrand::Rng::with_seed(seed);
     let mut receiver = Receiver::start();
     let accepted = accept_most(&receiver);

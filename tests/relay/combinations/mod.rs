@@ -3,7 +3,7 @@
 //! and each numbered guarantee must hold.
 //!
 //! `OUTBOXD_COMBINATIONS_MINUTES` runs further seeds for that long, from
-//! `OUTBOXD_COMBINATIONS_SEED` on. Those also kill and freeze relays.
+//! `OUTBOXD_SEED` on. Those also kill and freeze relays.
 
 mod check;
 mod scenario;
@@ -36,7 +36,7 @@ fn run(stage: fn() -> Stage, quick_seeds: [u64; 2]) {
     let Some(minutes) = setting::<u64>("OUTBOXD_COMBINATIONS_MINUTES") else {
         return quick_seeds.into_iter().for_each(|seed| run_seed(seed, false));
     };
-    let first = setting("OUTBOXD_COMBINATIONS_SEED");
+    let first = setting("OUTBOXD_SEED");
     let end = Instant::now() + Duration::from_secs(60 * minutes);
     for seed in first.unwrap_or_else(|| fastrand::u64(..1 << 40)).. {
         run_seed(seed, true);
@@ -60,7 +60,7 @@ fn the_guarantees_hold_on_postgres() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn recipients_get_their_types_in_order_while_three_relays_are_killed_and_restarted() {
-    let seed = setting("OUTBOXD_COMBINATIONS_SEED").unwrap_or(7);
+    let seed = setting("OUTBOXD_SEED").unwrap_or(7);
     run_scenario(Stage::postgres(), seed, &Scenario::of_event_types(seed));
 }
 

@@ -1,6 +1,6 @@
 //! Generates random deploys from a seed: the order of files, pauses, deletions, restarts, slow
 //! compilations and cache faults, under traffic. `OUTBOXD_DEPLOYS_MINUTES` runs further seeds for
-//! that long, from `OUTBOXD_DEPLOYS_SEED` on.
+//! that long, from `OUTBOXD_SEED` on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -47,7 +47,7 @@ struct World<'a> {
 fn after_random_deploys_the_relay_matches_plugin_check_and_no_subscriber_misses_an_event() {
     let Some(minutes) = setting::<u64>("OUTBOXD_DEPLOYS_MINUTES") else { return run(1) };
     let end = Instant::now() + Duration::from_secs(60 * minutes);
-    for seed in setting("OUTBOXD_DEPLOYS_SEED").unwrap_or_else(|| fastrand::u64(..1 << 40)).. {
+    for seed in setting("OUTBOXD_SEED").unwrap_or_else(|| fastrand::u64(..1 << 40)).. {
         run(seed);
         if Instant::now() >= end {
             break;
@@ -56,7 +56,7 @@ fn after_random_deploys_the_relay_matches_plugin_check_and_no_subscriber_misses_
 }
 
 fn run(seed: u64) {
-    println!("OUTBOXD_DEPLOYS_SEED={seed}");
+    println!("OUTBOXD_SEED={seed}");
     let stage = &Stage::any();
     // A killed relay's messages would wait for longer than the test does.
     use_defaults(stage, "relay.lease = '5s'\nadmin_token = 'none'");

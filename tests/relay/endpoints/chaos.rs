@@ -1,5 +1,5 @@
 //! Relays are killed while endpoints are added, rotated, moved, disabled and deleted.
-//! `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_CHAOS_SEED` repeats its changes.
+//! `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_SEED` repeats its changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -42,9 +42,9 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
     let stage = Stage::any();
     let mut run =
         ChaosRun::begin(&format!("endpoints on {}", stage.database.split(':').next().unwrap()));
-    let seed = std::env::var("OUTBOXD_CHAOS_SEED")
+    let seed = std::env::var("OUTBOXD_SEED")
         .map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
-    eprintln!("OUTBOXD_CHAOS_SEED={seed}");
+    eprintln!("OUTBOXD_SEED={seed}");
     run.seeds = seed.to_string();
     let mut dice = fastrand::Rng::with_seed(seed);
     let config = std::fs::read_to_string(stage.config()).unwrap();

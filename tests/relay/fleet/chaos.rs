@@ -30,9 +30,9 @@ const FREEZE: Duration = Duration::from_millis(2500);
 #[test]
 #[ignore = "runs in tests/long"]
 fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_order() {
-    let seed = std::env::var("OUTBOXD_CHAOS_SEED")
+    let seed = std::env::var("OUTBOXD_SEED")
         .map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
-    println!("OUTBOXD_CHAOS_SEED={seed}");
+    println!("OUTBOXD_SEED={seed}");
     let mut dice = fastrand::Rng::with_seed(seed);
     let mut run = ChaosRun::begin("several outboxes");
     run.seeds = seed.to_string();

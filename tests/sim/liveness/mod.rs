@@ -27,7 +27,7 @@ const SEEDS_MIN: u64 = 12;
 fn run(plan: Plan) -> Totals {
     let totals = std::panic::catch_unwind(|| world::run(&plan));
     totals.unwrap_or_else(|_| {
-        panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed)
+        panic!("{plan:?} failed; replay a random plan with OUTBOXD_SEED={}", plan.seed)
     })
 }
 

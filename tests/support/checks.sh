@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The functions that tests/core, tests/all and tests/long share. They source this file in the repository's folder, and
-# end with `conclude`. It must work with bash 3, which macOS has.
+# The functions that tests/core, tests/all, tests/long and tests/bench/scenarios share. They source this file in the repository's
+# folder, and end with `conclude`. It must work with bash 3, which macOS has.
 
 . tests/support/toolchain.sh
 # Many tests wait for a timeout or a server, so more threads than cores are useful.
@@ -30,7 +30,7 @@ failed=0
 
 # The same commit then gets the same random cases.
 fix_seeds() {
-    export PROPTEST_RNG_SEED=1 OUTBOXD_MUTATIONS_SEED=1 OUTBOXD_CHAOS_SEED=1
+    export PROPTEST_RNG_SEED=1
 }
 
 # install_missing PROGRAM=PACKAGE…: as root on Debian, installs the package of each missing program. PROGRAM is a name or
@@ -87,6 +87,22 @@ with_tools() {
         echo "the tools of \`${*:2}\`: run \`tests/scripts/install-tools $1\` to see why they can't be installed" >>"$report/skipped"
     fi
 }
+
+# with_dist COMMAND…: runs the command with the binary that packages have, for tests with limits on time or memory.
+# A debug build needs several times the CPU. Even its short calls then count as long ones, and get a low priority.
+# OUTBOXD_TEST_BINARY names another binary.
+with_dist() {
+    local binary="${OUTBOXD_TEST_BINARY:-}"
+    if [ -z "$binary" ]; then
+        cargo build --quiet --locked --profile dist --package outboxd || return
+        binary="$(realpath "$CARGO_TARGET_DIR/dist/outboxd")"
+    fi
+    OUTBOXD="$binary" OUTBOXD_TEST_BINARY="$binary" "$@"
+}
+
+# The simulation's thousands of scenarios need optimized code. Below level 2, a crate reuses the unoptimized generic code of its dependencies.
+# shellcheck disable=SC2034 # The scripts use it.
+optimized=(--config=profile.dev.package.outboxd-{core,store,relay}.opt-level=2)
 
 # with_program NAME COMMAND…: runs the command, or skips it if that program is missing.
 with_program() {

@@ -36,7 +36,7 @@ fn drain(manifest: &str, heading: &str) -> (f64, f64) {
 }
 
 #[test]
-#[ignore = "tests/long jobs-speed runs it"]
+#[ignore = "tests/bench/scenarios jobs runs it"]
 fn beside_a_stream() {
     for batch in ["", "batch.count = 100"] {
         for heading in ["Celery", "Sidekiq", "BullMQ"] {

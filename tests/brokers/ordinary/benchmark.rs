@@ -17,7 +17,7 @@ use super::targets::{RunningTarget, SLOTS};
 use crate::servers::{message, route};
 
 #[test]
-#[ignore = "tests/long ordinary-speed runs it"]
+#[ignore = "tests/bench/scenarios ordinary runs it"]
 fn beside_fixed_settings() {
     let database = Database::start();
     for (target, shape, relays) in [
@@ -43,7 +43,7 @@ fn beside_fixed_settings() {
 }
 
 #[test]
-#[ignore = "tests/long ordinary-speed runs it"]
+#[ignore = "tests/bench/scenarios ordinary runs it"]
 fn beside_the_client_alone() {
     let database = Database::start();
     for protocol in [Kafka, Amqp, Nats, Redis] {

@@ -46,7 +46,7 @@ fn compare(cell: Cell) -> &'static str {
 }
 
 #[test]
-#[ignore = "a benchmark: tests/long plain-queue"]
+#[ignore = "a benchmark: tests/bench/scenarios plain-queue"]
 fn beside_a_plain_queue() {
     let mut cells = Cell::all();
     cells.retain(has_selected_words);

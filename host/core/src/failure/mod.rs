@@ -2,7 +2,8 @@
 //!
 //! When a call fails, the relay has to guess whether the message, the plugin or the target is to
 //! blame. Any guess can be wrong, so a wrong guess has to be harmless. The policy therefore slows
-//! retries, and never first attempts. These are its rules, with the code that implements them:
+//! retries, and first attempts only behind an open circuit breaker. These are its rules, with the
+//! code that implements them:
 //!
 //! 1. The failures of other messages don't delay a first attempt ([`RetryShare`], and
 //!    [`EndedAttempt::conclude`] for messages with a key).

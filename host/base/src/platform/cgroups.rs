@@ -10,6 +10,7 @@ const UNLIMITED_MIN: u64 = 1 << 62;
 /// The limits of one process.
 pub(super) struct Limits {
     meminfo: PathBuf,
+    status: PathBuf,
     /// The folders of the groups that it is in, of either version.
     memory_groups: Vec<PathBuf>,
     pids_groups: Vec<PathBuf>,
@@ -42,6 +43,7 @@ impl Limits {
         };
         Limits {
             meminfo: root.join("proc/meminfo"),
+            status: root.join("proc/self/status"),
             memory_groups: folders("memory"),
             pids_groups: folders("pids"),
         }
@@ -65,7 +67,7 @@ impl Limits {
         for group in &self.memory_groups {
             let Some(limit) = memory_limit(group) else { continue };
             // The machine's figure alone would be far too high.
-            let in_group = limit.saturating_sub(memory_used(group, limit)?);
+            let in_group = limit.saturating_sub(memory_used(group, limit, &self.status)?);
             left = Some(left.map_or(in_group, |left| left.min(in_group)));
         }
         let mut swap = kibibytes(&meminfo, "SwapFree:").unwrap_or(0);
@@ -95,14 +97,16 @@ fn inherited_limit(group: &Path, own_file: &str, stat_field: &str) -> Option<u64
 }
 
 /// Returns the part of a group's memory that the kernel can't reclaim. Bytes.
-fn memory_used(group: &Path, limit: u64) -> Option<u64> {
+fn memory_used(group: &Path, limit: u64, status: &Path) -> Option<u64> {
     let stat = read(&group.join("memory.stat"));
     if let Some(current) = number(group, "memory.current") {
         let files = field(&stat, "active_file")? + field(&stat, "inactive_file")?;
         return Some(current.saturating_sub(files + field(&stat, "slab_reclaimable").unwrap_or(0)));
     }
     // Version 1 doesn't say how much of the kernel's memory is a cache, which can fill the group.
-    let kernel = number(group, "memory.kmem.usage_in_bytes").unwrap_or(0).min(limit / 16);
+    // The page tables aren't, and hundreds of instances need megabytes of them.
+    let kernel_max = kibibytes(&read(status), "VmPTE:").unwrap_or(0) + limit / 16;
+    let kernel = number(group, "memory.kmem.usage_in_bytes").unwrap_or(0).min(kernel_max);
     Some(field(&stat, "total_rss")? + field(&stat, "total_shmem").unwrap_or(0) + kernel)
 }
 
@@ -191,6 +195,13 @@ mod tests {
     fn a_container_has_its_own_limits_and_its_caches_count_as_free() {
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_2]), [Some(5000), Some(4000), Some(100)]);
         assert_eq!(limits(&[&[MEMINFO], CONTAINER_1]), [Some(4800), Some(3500), Some(100)]);
+    }
+
+    #[test]
+    fn page_tables_do_not_count_as_a_cache() {
+        let status = [("proc/self/status", "VmPTE:\t 2 kB\n")];
+
+        assert_eq!(limits(&[&[MEMINFO], CONTAINER_1, &status])[1], Some(3500 - 2048));
     }
 
     #[test]

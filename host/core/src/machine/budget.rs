@@ -90,7 +90,6 @@ pub struct MemoryBudget {
     /// Calls also wait if they would leave less than this free. It is for the calls that must go
     /// first, and has room for one with the default limits unless the machine is very small.
     pub reserve: u64,
-
     /// What stays free for the relay's own work and code, which the kernel would otherwise keep
     /// evicting and reading again. The compiler is stopped if less is left.
     pub margin: u64,
@@ -239,14 +238,19 @@ impl MemoryBudget {
             limit,
             calls: limit / 2,
             reserve: (limit / 4).clamp((112 * MIB).min(limit / 2), 512 * MIB),
-
             margin: (limit / 16).min(64 * MIB),
         }
     }
 
-    /// Returns the part of the reserve that only the very first calls may use.
+    /// Returns the part of the reserve that claims and tiny calls leave free.
     pub(super) fn lower_reserve(self) -> u64 {
         self.reserve.midpoint(self.margin)
+    }
+
+    /// Returns what must be free for a claim of one message. Claims and results ask for no memory,
+    /// and SQLite copies a large row several times.
+    pub(super) fn left_for_claims(self) -> u64 {
+        self.margin * 3 / 2
     }
 
     /// Returns how long a measurement stays useful if `spare` bytes may be taken without harm.

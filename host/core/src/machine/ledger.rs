@@ -77,13 +77,16 @@ pub enum EndCause {
     MadeRoom,
 }
 
-/// How much of the reserve a call may use. A plugin is *small* if its
-/// calls hold no more than the margin, so it isn't what fills the memory.
+/// How much of the reserve a call may use. A plugin is *small* if its calls hold no more than the
+/// margin, so it isn't what fills the memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// The oldest call of the relay, or of a small plugin. It leaves the margin.
-    First,
-    /// A plugin's oldest call, or any call of a small plugin. It leaves about half of the reserve.
+    /// The relay's oldest call. Most of the reserve is its *share*, so it can finish even if all
+    /// other calls have had effects, and wait. It leaves the margin.
+    Oldest,
+    /// A small plugin's oldest call. Such calls hold no more than the margin together.
+    Small,
+    /// Another plugin's oldest call, or any call of a small plugin. It leaves room for both.
     Preferred,
     /// It leaves the reserve, and stays within the budget.
     Ordinary,
@@ -187,8 +190,13 @@ impl Ledger {
         let rank = if is_plain { Rank::Ordinary } else { self.rank(id, needs) };
         let missing = if fits_as_ordinary { 0 } else { self.missing(id, request, rank) };
         let is_behind = self.waiting.range(..id).any(|(_, older)| older.plugin == plugin);
-        let may_not_start = is_behind || self.oldest_waits_before(id);
-        if missing == 0 && !(request.purpose == Purpose::Start && may_not_start) {
+        // Otherwise a steady stream would take whatever becomes free for the oldest call.
+        let oldest_waits = self.oldest().is_some_and(|oldest| self.waiting.contains_key(&oldest));
+        let must_yield = match request.purpose {
+            Purpose::Start => is_behind || (oldest_waits && rank > Rank::Small),
+            _ => oldest_waits && rank > Rank::Small && !request.has_effects,
+        };
+        if missing == 0 && !must_yield {
             self.grant(id, request, now);
             return Decision::Granted;
         }
@@ -199,7 +207,7 @@ impl Ledger {
             return Decision::Wait;
         }
         let remedy = self.remedy(id, rank, missing);
-        if !request.is_after_freeing && ((is_new_wait && rank == Rank::First) || remedy.is_some()) {
+        if !request.is_after_freeing && ((is_new_wait && rank <= Rank::Small) || remedy.is_some()) {
             return Decision::FreeUnused;
         }
         match remedy {
@@ -241,10 +249,11 @@ impl Ledger {
     }
 
     /// Returns how many bytes of messages may be claimed now, or `None` if a call of this plugin
-    /// waits. Then any new payload would take that room.
+    /// waits, or calls have taken nearly everything. Then any new payload would take that room.
     pub fn room_for_claims(&self, plugin: PluginId) -> Option<u64> {
         let is_waiting = self.waiting.values().any(|waiter| waiter.plugin == plugin);
-        (!is_waiting).then(|| self.left().saturating_sub(self.budget.lower_reserve()))
+        let is_full = self.left() < self.budget.left_for_claims() && self.held > self.budget.margin;
+        (!is_waiting && !is_full).then(|| self.left().saturating_sub(self.budget.lower_reserve()))
     }
 
     /// Returns whether the caller has to measure the memory, and call [`Ledger::set_left`].
@@ -288,11 +297,18 @@ impl Ledger {
         let is_oldest = others.clone().next().is_none_or(|(other, _)| id < *other);
         let is_small = others.map(|(_, it)| it.held).sum::<u64>() + needs <= self.budget.margin;
         match (is_oldest, is_small) {
-            _ if self.oldest() == Some(id) => Rank::First,
-            (true, true) => Rank::First,
-            (true, false) | (false, true) => Rank::Preferred,
+            _ if self.oldest() == Some(id) => Rank::Oldest,
+            (true, true) if self.held_by_small(id) + needs <= self.budget.margin => Rank::Small,
+            (true, _) | (_, true) => Rank::Preferred,
             (false, false) => Rank::Ordinary,
         }
+    }
+
+    /// Returns what the oldest calls of the other plugins hold, as far as they are small.
+    fn held_by_small(&self, id: CallId) -> u64 {
+        let mut plugins = HashSet::from([self.calls[&id].plugin]);
+        let oldest = self.calls.values().filter(|call| plugins.insert(call.plugin));
+        oldest.map(|call| call.held).filter(|held| *held <= self.budget.margin).sum()
     }
 
     /// Returns how many more bytes would have to be free for a request.
@@ -300,9 +316,12 @@ impl Ledger {
         let MemoryBudget { calls, reserve, margin, .. } = self.budget;
         let call = &self.calls[&id];
         let bytes = request.bytes + call.room_for_copy(request);
+        let oldest_holds = self.calls.values().next().map_or(0, |oldest| oldest.held);
+        let share_left = (reserve / 16 * 9).saturating_sub(oldest_holds);
         let floor = match rank {
-            Rank::First => margin,
-            Rank::Preferred => self.budget.lower_reserve(),
+            Rank::Oldest => margin,
+            Rank::Small => self.budget.left_for_claims(),
+            Rank::Preferred => self.budget.left_for_claims() + margin + share_left,
             Rank::Ordinary if call.held + bytes <= TINY_CALL_BYTES => self.budget.lower_reserve(),
             Rank::Ordinary => reserve,
         };
@@ -317,14 +336,6 @@ impl Ledger {
         if rank == Rank::Ordinary { beyond_left.max(beyond_budget) } else { beyond_left }
     }
 
-    /// Returns whether the relay's oldest call waits, and this call's plugin has an older one in
-    /// flight. If such calls started, a steady stream would take whatever becomes free.
-    fn oldest_waits_before(&self, id: CallId) -> bool {
-        let plugin = self.calls[&id].plugin;
-        self.oldest().is_some_and(|oldest| self.waiting.contains_key(&oldest))
-            && self.calls.range(..id).any(|(_, older)| older.plugin == plugin)
-    }
-
     /// Chooses how a call that goes first gets its `missing` bytes. `None` means that it waits for
     /// running calls to end.
     fn remedy(&self, id: CallId, rank: Rank, missing: u64) -> Option<Remedy> {
@@ -332,9 +343,9 @@ impl Ledger {
             return None;
         }
         let oldest = self.oldest();
-        // The relay's oldest call outranks all others, or it might never finish.
+        // A call may have become the oldest since it last asked.
         let goes_later = |(other, waiter): &(&CallId, &Waiter)| {
-            Some(**other) != oldest && (oldest == Some(id) || (waiter.rank, **other) > (rank, id))
+            Some(**other) != oldest && (waiter.rank, **other) > (rank, id)
         };
         let mut later = Vec::from_iter(self.waiting.iter().filter(goes_later));
         later.sort_by_key(|(other, waiter)| (waiter.has_effects, Reverse((waiter.rank, **other))));
@@ -344,13 +355,12 @@ impl Ledger {
             freed += self.calls[other].held;
             freed >= missing
         });
-        // A slow webhook holds too little to be worth waiting for.
+        // A slow webhook holds too little to be worth waiting for, and a stream of them never ends.
         let running = self.calls.iter().filter(|(other, _)| !self.waiting.contains_key(other));
         let all_wait = running.map(|(_, call)| call.held).sum::<u64>() <= self.budget.margin;
         match victim {
             Some((victim, waiter)) if !waiter.has_effects => Some(Remedy::End(*victim)),
-            _ if oldest != Some(id) || !all_wait => None,
-
+            _ if rank != Rank::Oldest || !all_wait => None,
             Some((victim, _)) => Some(Remedy::End(*victim)),
             None => Some(Remedy::GiveUp),
         }

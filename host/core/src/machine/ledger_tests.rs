@@ -232,11 +232,47 @@ fn waiting_calls_behind_one_that_hangs_make_room_for_another_plugin() {
     assert_eq!(relay.grow(stuck[1], 20), Decision::Wait);
     let other = relay.open(WEBHOOKS);
 
-    assert_eq!(relay.grow(other, 25), Decision::Wait);
+    assert_eq!(relay.grow(other, 50), Decision::Wait);
     assert_eq!(relay.grow(stuck[1], 20), Decision::End(EndCause::MadeRoom));
     relay.close(stuck[1]);
 
-    assert_eq!(relay.grow(other, 25), Decision::Granted);
+    assert_eq!(relay.grow(other, 50), Decision::Granted);
+}
+
+/// Each plugin starts small, so its oldest call may use the reserve.
+#[test]
+fn calls_of_many_plugins_leave_the_oldest_enough_to_finish() {
+    for mebibytes in [256, 512] {
+        let mut relay = Relay::new(mebibytes);
+        let oldest = relay.open(0);
+        for plugin in 1..20 {
+            let id = relay.open(plugin);
+            while relay.grow_with(id, 4, true) == Decision::Granted {}
+        }
+
+        assert_eq!(relay.grow_with(oldest, 60, true), Decision::Granted);
+    }
+}
+
+#[test]
+fn nothing_is_claimed_or_started_while_the_oldest_call_has_taken_everything() {
+    let mut relay = Relay::new(128);
+    let upload = relay.open(UPLOADS);
+    assert_eq!(relay.grow(upload, 80), Decision::Granted);
+
+    assert_eq!(relay.ledger.room_for_claims(WEBHOOKS), None);
+    let webhook = relay.open(WEBHOOKS);
+    assert_eq!(relay.grow(webhook, 1), Decision::Wait);
+}
+
+#[test]
+fn a_webhook_that_hangs_stops_no_small_plugin_even_if_little_is_left() {
+    let mut relay = Relay::new(128);
+    relay.written.insert(CallId::MAX, 75 * MIB);
+    let _hung = relay.open(WEBHOOKS);
+    let script = relay.open(3);
+
+    assert_eq!(relay.grow_with(script, 3, true), Decision::Granted);
 }
 
 #[test]
@@ -349,7 +385,9 @@ proptest! {
         plans in vec(plan(), 1..40),
     ) {
         let mut relay = Relay::new(mebibytes);
-        let room = relay.limit - BASE - relay.limit / 16;
+        // Besides the margin, a call doesn't wait for as much that small calls hold. What they were
+        // just granted counts twice.
+        let room = relay.limit - BASE - 3 * (relay.limit / 16);
         // The oldest call waits for the running ones, and for two ticks for each that it ends.
         let steps_max = plans.iter().map(|plan| plan.steps.len()).max().unwrap();
         let ticks_max = 3 * steps_max + 2 * plans.len();

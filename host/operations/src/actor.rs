@@ -127,7 +127,7 @@ impl Person {
     fn log(&self, entry: &Intervention, audit_error: Option<OutboxError>) {
         let Intervention { action, what, who, via, .. } = entry;
         let changed = entry.changed.unwrap_or_default();
-        let summary = format!("{action} of {what} by {who} ({via}): {changed} changed");
+        let summary = format!("{action} ({what}) by {who} ({via}): {changed} changed");
         match audit_error {
             Some(error) => {
                 warn!("{summary}; the change was made, but is missing from the audit log: {error}")

@@ -302,6 +302,14 @@ mod tests {
     }
 
     #[test]
+    fn a_name_with_a_dot_gets_the_advice_to_quote_it() {
+        let reader = Reader::parse("f", "[settings]\nheader.x-note = \"a\"\n").unwrap();
+        reader.map("settings");
+
+        assert!(errors(&reader)[0].contains(r#"in quotation marks, as in "header.x-note""#));
+    }
+
+    #[test]
     fn all_mistakes_are_reported_at_once_in_the_order_of_their_lines() {
         let reader = Reader::parse("f", "a = 1\nb = \"soon\"\nc = -1\nd = \"big\"\n").unwrap();
         reader.size("d");

@@ -143,7 +143,16 @@ impl Reader {
             && let Some((name, entry)) =
                 node.entries.iter().find(|(_, entry)| entry.value.scalar().is_none())
         {
-            let hint = format!("if it does not belong to [{key}], move it above the first table");
+            let mut hint =
+                format!("if it does not belong to [{key}], move it above the first table");
+            if let Value::Table(inner) = &entry.value
+                && let Some(rest) = inner.entries.keys().next()
+            {
+                let quoted = format!("{name}.{rest}");
+                hint = format!(
+                    "put a name with a dot in quotation marks, as in {quoted:?}, or {hint}"
+                );
+            }
             self.skip(key);
             self.error(key, format!("{name:?} is {}, not a string; {hint}", entry.value.kind()));
             return None;

@@ -4,9 +4,10 @@ use std::fmt;
 
 use outboxd_base::{escape, redact};
 use serde_json::Value;
-use tracing_subscriber::field::RecordFields;
+use tracing::field::{Field, Visit};
+use tracing_subscriber::field::{RecordFields, VisitOutput as _};
 use tracing_subscriber::fmt::FormatFields;
-use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
 
 /// Formats the fields of the text log as usual, but redacted and on one line.
 pub(super) struct SafeFields;
@@ -18,23 +19,30 @@ impl<'writer> FormatFields<'writer> for SafeFields {
         fields: R,
     ) -> fmt::Result {
         let mut text = String::new();
-        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
-        writer.write_str(&escape::line(&redact::text(&without_repeated_id(text))))
+        let visitor = DefaultVisitor::new(Writer::new(&mut text), true);
+        let mut visitor = WithoutRepeatedId { visitor, message: String::new() };
+        fields.record(&mut visitor);
+        visitor.visitor.finish()?;
+        writer.write_str(&escape::line(&redact::text(&text)))
     }
 }
 
-/// Removes the field `message.id` from a text line that already contains the ID. The field is only
-/// needed in the JSON log.
-fn without_repeated_id(mut line: String) -> String {
-    const FIELD: &str = " message.id=";
-    const ID_BYTES: usize = 36;
-    if let Some(at) = line.rfind(FIELD)
-        && let Some(id) = line[at + FIELD.len()..].get(..ID_BYTES)
-        && line[..at].contains(id)
-    {
-        line.replace_range(at..at + FIELD.len() + ID_BYTES, "");
+/// Leaves out the field `message.id` if the line's text, which comes first, contains the ID. The
+/// field is only needed in the JSON log.
+struct WithoutRepeatedId<'a> {
+    visitor: DefaultVisitor<'a>,
+    message: String,
+}
+
+impl Visit for WithoutRepeatedId<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        match field.name() {
+            "message" => self.message = format!("{value:?}"),
+            "message.id" if self.message.contains(format!("{value:?}").trim_matches('"')) => return,
+            _ => {}
+        }
+        self.visitor.record_debug(field, value);
     }
-    line
 }
 
 /// Redacts and escapes a line of the JSON log.
@@ -64,13 +72,27 @@ mod tests {
     #[test]
     fn a_message_id_appears_once_in_a_line() {
         let id = "019b76da-a800-7c31-9a0e-3f6d5c1e09af";
-        let other = format!("the guest's own line message.id={id}");
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt().with_ansi(false).fmt_fields(SafeFields);
+        let lines = lines.without_time().with_level(false).with_target(false);
+
+        tracing::subscriber::with_default(
+            lines.with_writer(log.reopen().unwrap()).finish(),
+            || {
+                tracing::info!(message.id = %id, attempt = 1, "message {id} is dead");
+                tracing::info!(plugin = %"orders", message.id = id, "{{\"id\":\"{id}\"}}");
+                tracing::info!(message.id = %id, "hello");
+            },
+        );
 
         assert_eq!(
-            without_repeated_id(format!("message {id} is dead message.id={id} attempt=1")),
-            format!("message {id} is dead attempt=1")
+            Vec::from_iter(std::fs::read_to_string(log).unwrap().lines()),
+            [
+                format!("message {id} is dead attempt=1"),
+                format!("{{\"id\":\"{id}\"}} plugin=orders"),
+                format!("hello message.id={id}")
+            ]
         );
-        assert_eq!(without_repeated_id(other.clone()), other);
     }
 
     #[test]

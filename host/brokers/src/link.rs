@@ -66,8 +66,9 @@ impl Link {
         let options = &self.route.options;
         match options.protocol {
             Protocol::Smtp => options.timeout + EMAIL_CONFIRMATION_MAX,
-            // A record may first wait for twice the timeout, behind earlier records.
-            Protocol::Kafka => options.timeout * 3,
+            // A record may wait for twice the timeout behind earlier records, and then for one and
+            // a half times as long for its acknowledgement.
+            Protocol::Kafka => options.timeout * 4,
             _ => options.timeout,
         }
     }

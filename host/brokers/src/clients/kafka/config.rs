@@ -7,6 +7,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use secrecy::ExposeSecret as _;
 
 use super::tokens::Tokens;
+use super::window::SharedThrottle;
 use crate::error::BrokerError;
 use crate::route::Route;
 
@@ -19,12 +20,14 @@ pub(super) struct Config {
     pub(super) properties: ClientConfig,
     /// Keeps an OAuth token fresh. It is set if the broker logs in with a named credential.
     pub(super) tokens: Option<Arc<Tokens>>,
+    /// A quota applies to all producers together, so they share this.
+    pub(super) throttle: Arc<SharedThrottle>,
 }
 
 impl Config {
     pub(super) async fn of(route: &Route) -> Result<Config, BrokerError> {
         let tokens = Tokens::start(route).await?;
-        Ok(Config { properties: properties(route)?, tokens })
+        Ok(Config { properties: properties(route)?, tokens, throttle: Arc::default() })
     }
 
     pub(super) fn with(&self, name: &str, value: &str) -> Config {
@@ -38,8 +41,10 @@ fn properties(route: &Route) -> Result<ClientConfig, BrokerError> {
     let options = &route.options;
     let tls = route.tls()?;
     let login = route.options.current_login();
-    // Time out before the relay does, so that the error can name the reason.
-    let message_timeout = options.timeout * 3 / 4;
+    // A record that times out while it is in flight is stored twice. So by default it outlasts the
+    // 11 s for which a quota can stall a client. It also outlasts a silent connection, and is sent
+    // again on the next one, where Kafka recognizes it.
+    let message_timeout = options.timeout * 3 / 2;
     let socket_timeout_ms = route.response_limit().as_millis().to_string();
     let security = if tls.is_some() { "ssl" } else { "plaintext" };
     let mut config = ClientConfig::new();

@@ -23,6 +23,18 @@ begin
 end
 $outboxd_body$;
 
+alter table {endpoints}
+    -- The filter and the format, as JSON. Null means neither.
+    add column if not exists config jsonb,
+    -- The `failing_since` of the last outage that had a notice.
+    add column if not exists notified_failing_since timestamptz,
+    -- The encrypted URL, header values and secrets. The columns of those then have masks, until a routine replaces them.
+    add column if not exists sealed text,
+    -- The ID of the key that opens it.
+    add column if not exists sealed_key text,
+    -- False once a routine has replaced the URL or the headers.
+    add column if not exists is_sealed boolean not null default false;
+
 drop function if exists {require_endpoints}();
 
 -- The conditions of the row's check and of the two triggers. PostgreSQL parses a stored condition

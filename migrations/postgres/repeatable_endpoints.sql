@@ -91,6 +91,10 @@ begin
         raise exception 'invalid endpoint tenant: use 1 to 255 bytes without control characters' using errcode = 'invalid_parameter_value';
     end if;
     perform {endpoint_check}(coalesce(new_url, ''), new_topics, new_headers, new_secret);
+    if strpos(new_url, '[secret]') > 0 or exists (select from jsonb_each_text(new_headers) as h where h.value = '[secret]') then
+        raise exception 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value'
+            using errcode = 'invalid_parameter_value';
+    end if;
     new_id := 'ep_' || replace({new_id}()::text, '-', '');
     new_secret := coalesce(new_secret, {endpoint_new_secret}());
     -- Another transaction may take a slot first.
@@ -108,7 +112,7 @@ begin
 end
 $outboxd_body$;
 
--- Changes what is not null. A new URL has not failed yet.
+-- Changes what is not null. A sealed value's mask keeps that value. With a new URL or new topics, the endpoint has not failed yet.
 create or replace function {endpoint_update}(
     tenant text,
     id text,
@@ -120,18 +124,88 @@ language plpgsql volatile
 as $outboxd_body$
 declare
     is_own boolean := {require_own}({endpoint_update_literal});
+    is_changed boolean;
+    has_stray_mask boolean;
 begin
     perform {endpoint_lock}($1, $2);
     perform {endpoint_check}($3, $4, $5, null);
+    select
+        (e.url <> $3 or e.topics <> $4) is true,
+        e.url <> $3 and strpos($3, '[secret]') > 0 or exists (
+            select from jsonb_each_text($5) as h where h.value = '[secret]' and e.headers ->> h.key is distinct from h.value
+        )
+    into is_changed, has_stray_mask
+    from {endpoints} as e
+    where e.id = $2;
+    if has_stray_mask then
+        raise exception 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value'
+            using errcode = 'invalid_parameter_value';
+    end if;
     update {endpoints} as e
-    set failing_since = case when e.url <> $3 and e.state = 'enabled' then null else e.failing_since end,
-        last_error = case when e.url <> $3 and e.state = 'enabled' then null else e.last_error end,
-        revision = e.revision + case when e.url <> $3 then 1 else 0 end,
+    set failing_since = case when is_changed and e.state = 'enabled' then null else e.failing_since end,
+        last_error = case when is_changed and e.state = 'enabled' then null else e.last_error end,
+        revision = e.revision + is_changed::integer,
         url = coalesce($3, e.url),
         topics = coalesce($4, e.topics),
         headers = coalesce($5, e.headers),
+        is_sealed = e.is_sealed and $3 is null and $5 is null,
         updated_at = now()
     where e.id = $2;
+end
+$outboxd_body$;
+
+-- Replaces the filter and the format, which follow the rules of host/core/src/endpoint_config.rs.
+create or replace function {endpoint_configure}(tenant text, id text, config jsonb) returns void
+language plpgsql volatile
+as $outboxd_body$
+declare
+    is_own boolean := {require_own}({endpoint_configure_literal});
+    filter_fields jsonb := coalesce(nullif($3 -> 'filter', 'null'), '{}');
+    format_name jsonb := nullif($3 -> 'format', 'null');
+    problem text;
+begin
+    perform {endpoint_lock}($1, $2);
+    if (case when jsonb_typeof($3) = 'object' then $3 - 'filter' - 'format' = '{}' and octet_length($3::text) <= 32768 end) is not true then
+        problem := 'invalid endpoint config: use a JSON object of at most 32 KiB, with only the keys "filter" and "format"';
+    elsif jsonb_typeof(format_name) <> 'string' or (format_name #>> '{}') collate "C" !~ '^[A-Za-z0-9._-]{1,64}$' then
+        problem := 'invalid endpoint format: use a name of 1 to 64 letters, digits, ".", "_" and "-"';
+    elsif (
+        case when jsonb_typeof(filter_fields) <> 'object' then true else (
+            select count(*) > 10 or bool_or(length(f.key) > 255 or f.key collate "C" !~ '^payload([.][A-Za-z0-9_-]+)+$')
+            from jsonb_each(filter_fields) as f
+        ) end
+    ) then
+        problem := 'invalid endpoint filter: use an object of at most 10 fields, with names such as "payload.region"';
+    elsif exists (
+        select
+        from jsonb_each(filter_fields) as f
+        where f.value in ('null', '[]', '{}') or case jsonb_typeof(f.value)
+            when 'array' then exists (
+                select from jsonb_array_elements(f.value) as v where jsonb_typeof(v.value) in ('null', 'array', 'object')
+            )
+            when 'object' then exists (
+                select from jsonb_each(f.value) as b where b.key not in ('min', 'max') or jsonb_typeof(b.value) <> 'number'
+            )
+        end
+    ) then
+        problem := 'invalid endpoint filter: give each field a value, a list of values, or a range of numbers as in {"min": 1, "max": 9}';
+    elsif (
+        select sum(case jsonb_typeof(f.value) when 'array' then jsonb_array_length(f.value) else 1 end) > 100
+        from jsonb_each(filter_fields) as f
+    ) then
+        problem := 'invalid endpoint filter: use at most 100 values in total';
+    end if;
+    if problem is not null then
+        raise exception '%', problem using errcode = 'invalid_parameter_value';
+    end if;
+    update {endpoints} as e
+    set failing_since = case when e.state = 'enabled' then null else e.failing_since end,
+        last_error = case when e.state = 'enabled' then null else e.last_error end,
+        revision = e.revision + 1,
+        config = $3,
+        updated_at = now()
+    where e.id = $2
+        and coalesce(e.config, '{}') <> $3;
 end
 $outboxd_body$;
 

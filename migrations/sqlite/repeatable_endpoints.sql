@@ -14,6 +14,7 @@ create table if not exists {endpoint_call} (
     secret not null on conflict replace default ('whsec_' || {random_base64}),
     grace_ms,
     reason,
+    config,
     message_id not null default (
         substr(printf('%012x', {now_ms}), 1, 8)
         || '-' || substr(printf('%012x', {now_ms}), 9, 4)
@@ -28,8 +29,8 @@ create table if not exists {endpoint_call} (
 create trigger {endpoint_call_trigger} after insert on {endpoint_call_unqualified}
 begin /* outboxd revision 6 */
     delete from {endpoint_call_unqualified};
-    select raise(abort, 'invalid endpoint action: use add, update, rotate, disable, enable, delete or test')
-    where (new.action in ('add', 'update', 'rotate', 'disable', 'enable', 'delete', 'test')) is not 1;
+    select raise(abort, 'invalid endpoint action: use add, update, configure, rotate, disable, enable, delete or test')
+    where (new.action in ('add', 'update', 'configure', 'rotate', 'disable', 'enable', 'delete', 'test')) is not 1;
     select raise(abort, 'endpoint not found: the tenant has none with this ID')
     where new.action <> 'add' and not exists (select 1 from {endpoints_unqualified} where id = new.id and tenant = new.tenant);
     select raise(abort, 'invalid endpoint tenant: use 1 to 255 bytes without control characters')
@@ -93,6 +94,57 @@ begin /* outboxd revision 6 */
     select raise(abort, 'invalid endpoint headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection')
     from json_each(new.headers) as h
     where lower(h.key) glob 'webhook-*' or lower(h.key) glob 'proxy-*' or lower(h.key) in ({reserved_headers});
+    select raise(abort, 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value')
+    where instr(new.url, '[secret]') and not exists (select 1 from {endpoints_unqualified} where id = new.id and url = new.url)
+        or exists (
+            select 1
+            from json_each(new.headers) as h
+            where h.value = '[secret]' and not exists (
+                select 1
+                from {endpoints_unqualified} as e, json_each(e.headers) as stored
+                where e.id = new.id and stored.key = h.key and stored.value = h.value
+            )
+        );
+    -- The rules of host/core/src/endpoint_config.rs.
+    select raise(abort, 'invalid endpoint action: only configure takes a config')
+    where new.action <> 'configure' and new.config is not null;
+    select raise(abort, 'invalid endpoint config: use a JSON object of at most 32 KiB, with only the keys "filter" and "format"')
+    where case
+        when new.action <> 'configure' then 0
+        when typeof(new.config) <> 'text' or not json_valid(new.config) then 1
+        else json_type(new.config) <> 'object'
+            or length(cast(new.config as blob)) > 32768
+            or exists (select 1 from json_each(new.config) as c where c.key not in ('filter', 'format'))
+    end;
+    select raise(abort, 'invalid endpoint format: use a name of 1 to 64 letters, digits, ".", "_" and "-"')
+    from json_each(new.config) as c
+    where c.key = 'format'
+        and c.type <> 'null'
+        and (c.type <> 'text' or length(c.value) not between 1 and 64 or c.value glob '*[^A-Za-z0-9._-]*');
+    select raise(abort, 'invalid endpoint filter: use an object of at most 10 fields, with names such as "payload.region"')
+    where json_type(new.config, '$.filter') not in ('null', 'object') or (
+        select count(*) > 10 or max(
+            length(f.key) > 255
+            or f.key not glob 'payload.*'
+            or f.key || '.' glob '*..*'
+            or f.key glob '*[^A-Za-z0-9._-]*'
+        )
+        from json_each(json_extract(new.config, '$.filter')) as f
+    );
+    select raise(abort, 'invalid endpoint filter: give each field a value, a list of values, or a range of numbers as in {"min": 1, "max": 9}')
+    from json_each(json_extract(new.config, '$.filter')) as f
+    where case f.type
+        when 'array' then (select count(*) = 0 or max(v.type in ('null', 'array', 'object')) from json_each(f.value) as v)
+        when 'object' then (
+            select count(*) = 0 or max(b.key not in ('min', 'max') or b.type not in ('integer', 'real')) from json_each(f.value) as b
+        )
+        else f.type = 'null'
+    end;
+    select raise(abort, 'invalid endpoint filter: use at most 100 values in total')
+    where (
+        select total(case f.type when 'array' then json_array_length(f.value) else 1 end) > 100
+        from json_each(json_extract(new.config, '$.filter')) as f
+    );
     select raise(abort, 'invalid endpoint secret: use 8 to 255 ASCII characters, without spaces around them')
     where (
         typeof(new.secret) = 'text'
@@ -119,11 +171,21 @@ begin /* outboxd revision 6 */
         limit 1
     ) as free
     where new.action = 'add';
-    -- A new URL has not failed yet.
+    -- With a new URL, new topics or a new config, the endpoint has not failed yet.
     update {endpoints_unqualified}
-    set failing_since = case when url <> new.url and state = 'enabled' then null else failing_since end,
-        last_error = case when url <> new.url and state = 'enabled' then null else last_error end,
-        revision = revision + case when url <> new.url then 1 else 0 end,
+    set failing_since = case when state = 'enabled' then null else failing_since end,
+        last_error = case when state = 'enabled' then null else last_error end,
+        revision = revision + 1
+    where id = new.id and case new.action
+        when 'update' then url <> new.url or json(topics) <> json(new.topics)
+        when 'configure' then coalesce(config, '{}') <> new.config
+    end;
+    update {endpoints_unqualified}
+    set config = new.config, updated_at = {now_ms}
+    where new.action = 'configure' and id = new.id and coalesce(config, '{}') <> new.config;
+    -- A sealed value's mask keeps that value.
+    update {endpoints_unqualified}
+    set is_sealed = is_sealed and new.url is null and new.headers is null,
         url = coalesce(new.url, url),
         topics = coalesce(new.topics, topics),
         headers = coalesce(new.headers, headers),

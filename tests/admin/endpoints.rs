@@ -26,17 +26,23 @@ pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
     vec![
         ("/api/endpoints".into(), Some(new)),
         ("/api/endpoints?limit=1".into(), None),
+        ("/api/catalog".into(), None),
         (
             "/api/replay".into(),
             Some(json!({ "topic": "orders", "dry_run": true, "with_selection": true })),
         ),
-        own("/update", Some(json!({ "url": "https://b.example/", "headers": {} }))),
+        own(
+            "/update",
+            Some(
+                json!({ "url": "https://b.example/", "headers": {}, "config": { "format": "slack" } }),
+            ),
+        ),
         own("/rotate", Some(json!({ "grace": "1h" }))),
         own("/disable", Some(json!({ "reason": "unpaid" }))),
         own("?tenant=acme", None),
         own("/enable", Some(json!({ "resend": true }))),
-        own("/test", Some(json!({}))),
-        own("/deliveries", None),
+        own("/test", Some(json!({ "type": "orders.created" }))),
+        own("/deliveries?failed=true", None),
         own("/delete", Some(json!({}))),
     ]
 }
@@ -130,6 +136,9 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
         (own("update"), json!({}), "nothing to update"),
         (own("update"), json!({ "url": "https://a.example/[secret]" }), "pass the full URL"),
         (own("update"), json!({ "topics": [] }), "topics"),
+        (own("update"), json!({ "config": { "filter": { TOKEN: 1 } } }), "invalid endpoint filter"),
+        (own("update"), json!({ "config": { "format": TOKEN } }), "use one of slack"),
+        (own("test"), json!({ "type": "orders.lost" }), "the catalog has no event type"),
         (own("update"), json!({ "headers": { "Webhook-Signature": TOKEN } }), "headers"),
         (own("rotate"), json!({ "secret": format!("{TOKEN}\n") }), "8 to 255"),
         (own("rotate"), json!({ "grace": "99d" }), "30 days"),
@@ -145,6 +154,22 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
         assert!(!response.text.contains(TOKEN), "{}", response.text);
     }
     assert_eq!(outbox.audit_log().await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_config_is_added_with_the_endpoint_and_names_the_catalogs_fields() {
+    let outbox = FanOutFixture::new();
+    let catalog = get(&outbox.admin, "/api/catalog").await.json();
+    let field = catalog["event_types"][0]["fields"][0].as_str().unwrap();
+    let config = json!({ "filter": { field: u64::MAX }, "format": catalog["formats"][0] });
+
+    let new = json!({ "tenant": "acme", "url": "https://a.example/", "config": config });
+    let path = format!("endpoints/{}", outbox.post("endpoints", new).await["id"].as_str().unwrap());
+
+    assert_eq!(field, "payload.total");
+    let update = async |body| outbox.post(&format!("{path}/update"), body).await["config"].clone();
+    assert_eq!(update(json!({ "topics": ["orders.*"] })).await, config);
+    assert_eq!(update(json!({ "config": {} })).await, json!({}));
 }
 
 #[tokio::test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 use outboxd_admin::Admin;
 use outboxd_base::plugins::Route;
 use outboxd_core::{
-    AttemptRecord, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing, Settlement,
-    Subscription, TenantSource, TopicPattern, Transition,
+    AttemptRecord, Catalog, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing,
+    Settlement, Subscription, TenantSource, TopicPattern, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
@@ -19,6 +19,7 @@ use crate::router::{admin, post_json};
 
 pub const ORDERS: &str = "orders.created";
 pub const TO_ENDPOINTS: &str = "hooks/@endpoints";
+const CATALOG: &str = r#"{"orders.created": {"description": "New", "example": {"total": 1.50}}}"#;
 
 struct FakePlugins;
 
@@ -38,7 +39,9 @@ impl outboxd_fakes::Routes for FakePlugins {
             topics: vec![subscription.copies(name)],
             subscriptions: vec![subscription.clone()],
             tenant: (name == "hooks").then(|| TenantSource::Header("tenant".into())),
-            event_types: None,
+            formats: vec!["slack".into()],
+            catalog: Arc::new(Catalog::parse(CATALOG).unwrap()),
+            ..Routing::default()
         };
         let owner = Routing {
             plugin: "mailer".into(),

@@ -83,8 +83,12 @@ forward! {
         repaired_endpoints(topic: &str) -> Vec<(String, i64)>;
         list_endpoints(filter: &EndpointFilter, after: Option<&str>, limit: u32) -> Vec<Endpoint>;
         endpoint(id: &str) -> Option<Endpoint>;
-        endpoint_deliveries(id: &str, tenant: &str, before: Option<MessageId>, limit: u32) -> Vec<EndpointDelivery>;
+        endpoint_deliveries(id: &str, tenant: &str, which: Deliveries, before: Option<MessageId>, limit: u32) -> Vec<EndpointDelivery>;
+        notify_of_failing_endpoint(id: &str, revision: i64, notification: &Draft) -> bool;
+        seal_endpoints(how: Sealing, after: &str) -> SealedPage;
+        endpoints_by_key() -> Vec<KeyUse>;
     }
+    fn endpoint_keys(&self) -> &EndpointKeys { self.memory.endpoint_keys() }
 }
 
 forward! {

@@ -16,7 +16,7 @@ use super::relay;
 const CANCEL: &str = r#"{"do": "cancel"}"#;
 const SUCCEED: &str = r#"{"do": "succeed"}"#;
 const HOOKS: &str = "component = 'builtin:webhook'\nsubscribe = ['orders.*']
-endpoints.tenant = '{header.tenant}'\ngrants.hosts = ['http://127.0.0.1:*']
+endpoints = { tenant = '{header.tenant}', formats = ['standard'] }\ngrants.hosts = ['http://127.0.0.1:*']
 retry = { base = '1h', max = '1h' }";
 
 /// One form. In its strings, `{id}` is what `arrange` returned.
@@ -235,6 +235,24 @@ const FORMS: &[Form] = &[
         says: "The endpoint is updated.",
         audit: &["update-endpoint"],
         is_done: |world, id| world.endpoint_has(id, "url = 'https://b.example/' and revision = 2"),
+        ..PLAIN
+    },
+    Form {
+        route: "/do/endpoints/configure",
+        arrange: |world| world.endpoint("configured"),
+        page: "/endpoints/{id}",
+        leads_to_form: Some("[href*='/confirm/endpoints/configure']"),
+        typed: &[("filter", r#"{"payload.region": ["eu"]}"#), ("format", "standard")],
+        mistyped: &[
+            ("filter", "region=eu"),
+            ("filter", r#"{"region": "eu"}"#),
+            ("format", "teams"),
+        ],
+        says: "The endpoint is updated.",
+        audit: &["update-endpoint"],
+        is_done: |world, id| {
+            world.endpoint_has(id, "config ->> 'format' = 'standard' and revision = 2")
+        },
         ..PLAIN
     },
     Form {

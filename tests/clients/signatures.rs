@@ -5,13 +5,14 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
+use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::tools::{program, tool};
+use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use outboxd_test_support::stage::Stage;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const NEW: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// A key without its padding, as some services write it.
@@ -215,6 +216,83 @@ fn every_attempt_has_the_same_id_but_its_own_timestamp_and_signature() {
     assert!(second_of(second) > second_of(first), "{received:#?}");
     assert_ne!(header(first, "webhook-signature"), header(second, "webhook-signature"));
     assert_eq!((first.verify(NEW), second.verify(NEW)), (Ok(()), Ok(())));
+}
+
+/// Makes an outbox whose plugin sends `orders` to endpoints, and imports one with `secret`.
+/// Returns its ID.
+fn import_endpoint(stage: &Stage, receiver: &Receiver, secret: &str) -> String {
+    let manifest = format!(
+        "component = 'builtin:webhook'\nendpoints.tenant = '{{key}}'\ngrants.endpoints.hosts = ['{}']",
+        receiver.url("")
+    );
+    std::fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();
+    let add = format!(
+        "insert into outbox_endpoint_call (action, tenant, url, secret) values ('add', 'acme', '{}', '{secret}')",
+        receiver.url("/")
+    );
+    execute(&stage.database, &add);
+    let listed: Value = stage.outboxd(&["endpoints", "list", "--json"]).ok().parse().unwrap();
+    listed[0]["id"].as_str().unwrap().into()
+}
+
+fn publish_for_endpoint(stage: &Stage, receiver: &Receiver) -> Received {
+    let id = stage.outboxd(&["publish", "orders", "--key", "acme", "--payload", PAYLOAD]).ok();
+    let find = || receiver.received().into_iter().find(|request| request.id() == id.trim());
+    assert!(wait_for(PATIENCE, || find().is_some()));
+    find().unwrap()
+}
+
+#[test]
+fn an_endpoint_with_an_imported_private_key_is_verified_with_the_public_key() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    import_endpoint(&stage, &receiver, PRIVATE);
+    let _relay = stage.relay();
+
+    let signed = request(&publish_for_endpoint(&stage, &receiver), PUBLIC);
+
+    assert_eq!(run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &signed), Ok(()));
+}
+
+#[test]
+fn the_official_library_verifies_through_sealing_a_rotation_a_new_key_and_restarts() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    let id = import_endpoint(&stage, &receiver, OLD);
+    let verify = |secrets: &[&str]| {
+        let received = publish_for_endpoint(&stage, &receiver);
+        for secret in secrets {
+            assert_eq!(run_verifier(&mut python_verifier(), &request(&received, secret)), Ok(()));
+        }
+    };
+    let wait_until_sealed = || {
+        let count = "select count(*) from outbox_endpoints where secret = ''";
+        assert!(wait_for(PATIENCE, || number(&stage.database, count) == 1));
+    };
+
+    stage.endpoint_keys(&["first"]);
+    let relay = stage.relay();
+    verify(&[OLD]);
+    wait_until_sealed();
+    verify(&[OLD]);
+    let rotate = format!(
+        "insert into outbox_endpoint_call (action, tenant, id, secret) values ('rotate', 'acme', '{id}', '{NEW}')"
+    );
+    execute(&stage.database, &rotate);
+    verify(&[OLD, NEW]);
+    wait_until_sealed();
+    relay.terminate();
+
+    stage.endpoint_keys(&["second", "first"]);
+    let relay = stage.relay();
+    verify(&[OLD, NEW]);
+    assert_eq!(stage.outboxd(&["endpoints", "reseal"]).ok(), "sealed 1 endpoint\n");
+    verify(&[OLD, NEW]);
+    relay.kill();
+
+    stage.endpoint_keys(&["second"]);
+    let _relay = stage.relay();
+    verify(&[OLD, NEW]);
 }
 
 #[test]

@@ -2,11 +2,13 @@
 //! endpoint does to it.
 
 mod chaos;
+mod choices;
 mod customers_page;
 mod erase;
 mod health;
 mod hostile;
 mod repair;
+mod sealing;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,6 +71,11 @@ impl Shop {
         std::fs::write(self.stage.plugins().join(file), text).unwrap();
     }
 
+    /// Runs a command whose arguments contain no spaces.
+    fn outboxd(&self, command: &str) -> String {
+        self.stage.outboxd(&Vec::from_iter(command.split(' '))).ok()
+    }
+
     fn add(&self, tenant: &str, path: &str, topics: &str) -> Customer {
         self.add_with(tenant, &self.receiver.url(path), topics, &[])
     }
@@ -89,6 +96,7 @@ impl Shop {
                 .map(|(name, value)| (name.to_string(), value.to_string()))
                 .collect(),
             secret: new_endpoint_secret(),
+            config: None,
         };
         Customer {
             id: self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap(),
@@ -109,6 +117,7 @@ impl Shop {
                 url: Some(self.receiver.url(path)),
                 topics: None,
                 headers: None,
+                config: None,
             },
         );
     }

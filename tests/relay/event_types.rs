@@ -49,6 +49,7 @@ pub fn add_endpoint(stage: &Stage, url: &str, patterns: &[&str]) -> String {
         topics,
         headers: BTreeMap::new(),
         secret: new_endpoint_secret(),
+        config: None,
     };
     with_store(stage, async |store| store.admin.add_endpoint(&new).await.unwrap())
 }

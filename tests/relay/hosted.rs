@@ -235,9 +235,12 @@ fn the_guides_import_keeps_topics_and_states_and_continues_after_an_invalid_row(
     let import = blocks(include_str!("../../docs/guides/migrating-webhooks.md"), "sql")[0];
     execute(
         &stage.database,
-        "create table old_webhooks (id serial, customer_id int, url text, topics text[], enabled bool, secret text default repeat('s', 32));
+        "create table old_webhooks (id serial, customer_id int, url text, topics text[], enabled bool, secret text default repeat('s', 32),
+            headers jsonb default '{\"a\": \"b\"}', config jsonb);
         insert into old_webhooks (customer_id, url, topics, enabled)
-        values (1, 'no url', null, true), (2, 'https://a.example', '{orders.*}', false), (3, 'https://b.example', null, true)",
+        values (1, 'no url', null, true), (2, 'https://a.example', '{orders.*}', false), (3, 'https://b.example', null, true);
+        insert into old_webhooks (customer_id, url, enabled, secret) values (4, 'https://d.example', true, null);
+        update old_webhooks set config = '{\"format\": \"slack\"}' where id = 3",
     );
     let count = |condition: &str| {
         number(&stage.database, &format!("select count(*) from outbox_endpoints where {condition}"))
@@ -250,5 +253,6 @@ fn the_guides_import_keeps_topics_and_states_and_continues_after_an_invalid_row(
         &stage.database,
         &format!("update old_webhooks set url = 'https://c.example' where id = 1; {import}"),
     );
-    assert_eq!(count("true"), 3);
+    assert_eq!([count("true"), count("headers ->> 'a' = 'b'")], [3, 3]);
+    assert_eq!(count("config ->> 'format' = 'slack'"), 1);
 }

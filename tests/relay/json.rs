@@ -123,7 +123,7 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     );
     stage.outboxd(&["pause", "verbs"]).ok();
     assert_eq!(json("changes", &[]), "[].action [].at_ms [].changed [].id [].via [].what [].who");
-    const ENDPOINT: &str = "created_at_ms disabled_at_ms disabled_reason failing_since_ms header_names id last_error \
+    const ENDPOINT: &str = "config created_at_ms disabled_at_ms disabled_reason failing_since_ms header_names id last_error \
                             previous_secret_expires_at_ms revision state tenant topics updated_at_ms url";
     assert_eq!(json("endpoints add", &["acme", "http://127.0.0.1:9/"]), "id secret");
     assert_eq!(json("endpoints list", &[]).replace("[].", ""), ENDPOINT);
@@ -135,6 +135,14 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
         ENDPOINT.replace(" disabled_at_ms", " deliveries disabled_at_ms")
     );
     assert_eq!(json("endpoints rotate", &[endpoint]), "id secret");
+    let manifest = "endpoints = { tenant = '{key}', catalog = 'events.json' }";
+    let catalog = r#"{"paid": {"description": "", "example": {}}}"#;
+    std::fs::write(stage.plugins().join("events.json"), catalog).expect("written");
+    stage.install("hooks", &guests::guest("verbs"), manifest);
+    assert_eq!(
+        json("endpoints catalog", &[]).replace("event_types[]", ""),
+        "event_types .description .example .fields .name .summary formats"
+    );
     assert_eq!(
         pinned,
         commands_with_json(&stage.outboxd(&["man"]).ok()),

@@ -205,6 +205,7 @@ async fn scrapes((shape, traffic, harmless, relays): Case) -> Vec<Vec<bool>> {
             topics: vec!["*".into()],
             headers: Default::default(),
             secret: outboxd_store::new_endpoint_secret(),
+            config: None,
         };
         keys.push(store.add_endpoint(&new).await.unwrap());
     }

@@ -615,8 +615,14 @@ async fn enabled_endpoints_are_counted_by_their_failures(store: TestStore) {
         let url = "https://acme.example/".into();
         let topics = vec!["*".into()];
         let secret = new_endpoint_secret();
-        let new =
-            NewEndpoint { tenant: "acme".into(), url, topics, headers: Default::default(), secret };
+        let new = NewEndpoint {
+            tenant: "acme".into(),
+            url,
+            topics,
+            headers: Default::default(),
+            secret,
+            config: None,
+        };
         ids.push(store.admin.add_endpoint(&new).await.unwrap());
     }
     for id in &ids[..2] {

@@ -32,6 +32,7 @@ async fn add_endpoint(store: &TestStore) -> String {
         topics: vec!["*".into()],
         headers: Default::default(),
         secret: "first-secret".into(),
+        config: None,
     };
     store
         .admin

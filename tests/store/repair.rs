@@ -196,7 +196,14 @@ fn endpoint() -> NewEndpoint {
     let tenant = "1".into();
     let url = "https://example.com".into();
     let topics = vec!["*".into()];
-    NewEndpoint { tenant, url, topics, headers: Default::default(), secret: new_endpoint_secret() }
+    NewEndpoint {
+        tenant,
+        url,
+        topics,
+        headers: Default::default(),
+        secret: new_endpoint_secret(),
+        config: None,
+    }
 }
 
 async fn tenant(store: &TestStore, schema: &str) -> StoreOptions {
@@ -207,7 +214,7 @@ async fn tenant(store: &TestStore, schema: &str) -> StoreOptions {
     }
 }
 
-const CALLS: [&str; 13] = [
+const CALLS: [&str; 14] = [
     "outbox_publish('t', '1')",
     "outbox_publish_binary('t', '', 'a/b')",
     "outbox_replace('t', 'k', '1')",
@@ -215,6 +222,7 @@ const CALLS: [&str; 13] = [
     "outbox_cancel_id(gen_random_uuid())",
     "outbox_endpoint_add('1', 'https://example.com')",
     "outbox_endpoint_update('1', 'e')",
+    "outbox_endpoint_configure('1', 'e', '{}')",
     "outbox_endpoint_rotate('1', 'e')",
     "outbox_endpoint_test('1', 'e')",
     "outbox_endpoint_disable('1', 'e')",

@@ -9,6 +9,7 @@ mod brokers;
 mod credentials;
 mod database_choice;
 pub mod database_name;
+mod endpoint_keys;
 mod environment;
 mod error;
 mod limits;
@@ -43,7 +44,7 @@ use outboxd_plugin::ManifestRules;
 use outboxd_plugin::{Ceiling, Pooling, Secrets, Trust, Watch};
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
-use outboxd_store::{Notify, Pooler, SqliteSynchronous};
+use outboxd_store::{EndpointKeys, Notify, Pooler, SqliteSynchronous};
 
 /// The database URL that is used if no setting names one.
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
@@ -142,6 +143,8 @@ pub struct Config {
     /// The proxy for HTTP requests. Default: none.
     pub proxies: Arc<Proxies>,
     pub secrets: Secrets,
+    /// The keys that seal the secrets of customers' endpoints. Default: none.
+    pub endpoint_keys: EndpointKeys,
     pub plugin_settings: Arc<PluginSettings>,
     /// The secrets that come from files, which a running relay reads again.
     pub secret_files: SecretFiles,

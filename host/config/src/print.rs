@@ -53,6 +53,9 @@ pub fn configuration(config: &Config) -> String {
     if let Some(name) = &config.environment {
         lines.push(format!("environment = {}", quoted(name)));
     }
+    if !config.endpoint_keys.ids().is_empty() {
+        lines.push(format!("# endpoint_keys: {}", config.endpoint_keys.ids().join(", ")));
+    }
     if let Some(collector) = &config.traces {
         lines.push(format!("traces = {}", quoted(collector)));
     }

@@ -201,6 +201,7 @@ pub fn resolve(
         roots,
         proxies,
         secrets,
+        endpoint_keys: super::endpoint_keys::read(&reader, environment, purpose),
         plugin_settings: Arc::new(plugin_settings),
         secret_files,
         credentials: credentials.clone(),

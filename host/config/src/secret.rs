@@ -28,7 +28,15 @@ pub(super) fn secret(
         );
         return None;
     }
-    let table = reader.table(key)?;
+    value_in(&reader.table(key)?, environment, |why| reader.error(key, why))
+}
+
+/// Reads the value that `table` refers to. `report` gets an error about the table as a whole.
+pub(super) fn value_in(
+    table: &Reader,
+    environment: &Environment,
+    report: impl Fn(&str),
+) -> Option<SecretString> {
     match (table.string("env"), table.string("file")) {
         (Some(name), None) => {
             let value = environment.get(&name);
@@ -52,7 +60,7 @@ pub(super) fn secret(
             }
         },
         _ => {
-            reader.error(key, r#"write either { env = "NAME" } or { file = "PATH" }"#);
+            report(r#"write either { env = "NAME" } or { file = "PATH" }"#);
             None
         }
     }
@@ -68,7 +76,14 @@ pub(super) fn secret_if_available(
         // The key is absent or malformed, and `secret` reports the latter.
         return secret(reader, key, environment);
     }
-    let table = reader.table(key)?;
+    available_value_in(&reader.table(key)?, environment)
+}
+
+/// Like [`value_in`], but reports nothing.
+pub(super) fn available_value_in(
+    table: &Reader,
+    environment: &Environment,
+) -> Option<SecretString> {
     let value = match (table.string("env"), table.string("file")) {
         (Some(name), _) => environment.get(&name),
         (None, path) => input::text_file(path?, SETTINGS_BYTES_MAX)

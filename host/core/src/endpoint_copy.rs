@@ -6,11 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
+use crate::endpoint_rules::{
+    ENDPOINT_HEADER, FORMAT_HEADER, SUMMARY_HEADER, TENANT_HEADER, TEST_HEADER,
+};
 use crate::lineage::{KEY_HEADER, ORIGINAL_HEADER, STABLE_ID_HEADER, TOPIC_HEADER, VIA_HEADER};
-use crate::{CopyTopic, Message, MessageId, Original, TopicPattern};
+use crate::{Catalog, CopyTopic, Message, MessageId, Original, Reason};
 
 /// The URL that a plugin sends to. The host replaces it with that of the current endpoint.
 pub const ENDPOINT_URL: &str = "https://endpoint.invalid/";
@@ -21,6 +24,14 @@ pub struct EndpointPolicy {
     pub tenant: TenantSource,
     /// How long an endpoint may fail without a success before it is disabled. `None` means forever.
     pub disable_after: Option<Duration>,
+    /// How long it may fail before a notice is published. `None` means forever.
+    pub warn_after: Option<Duration>,
+    /// The formats that an endpoint may choose.
+    pub formats: Vec<String>,
+    /// The name of the catalog's file, which is beside the manifest.
+    pub catalog_file: Option<String>,
+    /// Empty until that file has been read.
+    pub catalog: Arc<Catalog>,
 }
 
 /// The part of a message that names its tenant.
@@ -77,18 +88,25 @@ pub fn endpoint_topic(plugin: &str) -> String {
     CopyTopic::Endpoints { plugin }.to_string()
 }
 
-/// Returns whether one of an endpoint's patterns matches `topic`. An invalid pattern matches
-/// nothing.
-pub fn endpoint_wants(patterns: &[String], topic: &str) -> bool {
-    patterns
-        .iter()
-        .any(|pattern| TopicPattern::parse(pattern).is_ok_and(|pattern| pattern.matches(topic)))
-}
-
-/// Like [`endpoint_wants`], for an event with a type. An endpoint that lists the topic by its name
-/// gets all of its types.
-pub fn endpoint_wants_event(patterns: &[String], topic: &str, event_type: &str) -> bool {
-    endpoint_wants(patterns, event_type) || patterns.iter().any(|pattern| pattern == topic)
+/// Tells a customer why an attempt has no response from their server, if it has failed without a
+/// request. It reveals nothing internal.
+pub fn why_not_sent(reason: Reason) -> &'static str {
+    use Reason::*;
+    match reason {
+        Discarded => "Not sent: the endpoint's event types or filter no longer match this event",
+        EndpointDisabled => "Not sent: the endpoint is disabled",
+        EndpointInvalid => "Not sent: the endpoint's filter or format is invalid",
+        Expired => "Not sent: the event has expired",
+        TooLarge => "Not sent: the event is too large",
+        Overload | Unrouted => "Not sent: the sender has postponed the request",
+        // An earlier attempt may have sent it.
+        Exhausted | Crashed | Interrupted | Lapsed | Panic => {
+            "No response: the sender was interrupted"
+        }
+        Retry | Cancelled | Trap | Deadline | Cpu | Memory | Denied | NoEndpoint => {
+            "Not sent: the sender could not prepare the request"
+        }
+    }
 }
 
 /// What distinguishes a copy for one endpoint from the message that it is copied from.
@@ -135,12 +153,15 @@ impl EndpointCopy {
     }
 
     /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the
-    /// endpoint's ID in a header.
+    /// endpoint's ID in a header. It removes the headers that only [`crate::Routing::webhook`] may
+    /// set.
     pub fn restore(copy: &Message) -> Message {
         let header_value = |name| header(&copy.headers, name);
         let is_shown = |(name, _): &&(String, String)| {
-            ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER, STABLE_ID_HEADER]
-                .contains(&&**name)
+            let lineage = [TOPIC_HEADER, KEY_HEADER, VIA_HEADER, STABLE_ID_HEADER];
+            let from_host = [ENDPOINT_HEADER, FORMAT_HEADER, SUMMARY_HEADER, TEST_HEADER];
+            !lineage.contains(&&**name)
+                && !from_host.iter().any(|reserved| name.eq_ignore_ascii_case(reserved))
         };
         let mut headers: Vec<(String, String)> =
             copy.headers.iter().filter(is_shown).cloned().collect();

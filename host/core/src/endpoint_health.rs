@@ -14,13 +14,15 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{Blame, Claim, Draft, KEY_FAILURES_MAX, Outcome, TenantSource};
 
-/// The topic of the message that tells the application about an endpoint that was disabled
-/// automatically.
-pub const ENDPOINT_DISABLED_TOPIC: &str = "outboxd.endpoint.disabled";
+const DISABLED_TOPIC: &str = "outboxd.endpoint.disabled";
+const FAILING_TOPIC: &str = "outboxd.endpoint.failing";
+
+/// The topics of the messages that tell the application about an endpoint.
+pub const ENDPOINT_NOTICE_TOPICS: [&str; 2] = [DISABLED_TOPIC, FAILING_TOPIC];
 
 /// An endpoint's failure is *persistent* if one message has had enough attempts. The number depends
 /// on `disable_after`, within these bounds. Twelve attempts span minutes with the default backoff.
@@ -70,20 +72,45 @@ impl DisableCause {
             DisableCause::Failing => "failing",
         }
     }
+}
 
-    /// Builds the message that tells the application about the disabled endpoint. It names its
-    /// tenant as any other message does, so that it can be delivered to the tenant's remaining
-    /// endpoints. It omits the URL, which may contain a token.
-    pub fn notification(self, endpoint: &str, tenant: &str, source: &TenantSource) -> Draft {
-        let headers = match source {
-            TenantSource::Header(name) => BTreeMap::from([(name.clone(), tenant.to_owned())]),
+/// What the application is told about an endpoint that fails or was disabled.
+pub struct EndpointNotice<'a> {
+    pub endpoint: &'a str,
+    pub tenant: &'a str,
+    /// Where the manifest expects the tenant. The notice names it as any other message does, so
+    /// that an erasure finds it, and it can be delivered to the tenant's endpoints.
+    pub source: &'a TenantSource,
+    pub masked_url: &'a str,
+    /// The result of the last request.
+    pub contact: Contact,
+}
+
+impl EndpointNotice<'_> {
+    pub fn disabled(&self, cause: DisableCause) -> Draft {
+        self.draft(DISABLED_TOPIC, json!({ "reason": cause.as_str() }))
+    }
+
+    pub fn failing(&self) -> Draft {
+        self.draft(FAILING_TOPIC, json!({}))
+    }
+
+    fn draft(&self, topic: &str, mut data: Value) -> Draft {
+        let headers = match self.source {
+            TenantSource::Header(name) => BTreeMap::from([(name.clone(), self.tenant.to_owned())]),
             TenantSource::Key => BTreeMap::new(),
         };
-        let data = json!({ "endpoint_id": endpoint, "tenant": tenant, "reason": self.as_str() });
+        data["endpoint_id"] = self.endpoint.into();
+        data["tenant"] = self.tenant.into();
+        data["url"] = self.masked_url.into();
+        data["http_status"] = match self.contact {
+            Contact::Status(status) => status.into(),
+            Contact::None | Contact::Unanswered => Value::Null,
+        };
         Draft {
-            topic: ENDPOINT_DISABLED_TOPIC.into(),
-            key: Some(tenant.into()),
-            payload: json!({ "type": ENDPOINT_DISABLED_TOPIC, "data": data }).to_string(),
+            topic: topic.into(),
+            key: Some(self.tenant.into()),
+            payload: json!({ "type": topic, "data": data }).to_string(),
             headers,
             delay: Duration::ZERO,
         }
@@ -148,6 +175,18 @@ impl EndpointAttempt<'_> {
         let is_persistent = has_kept_failing || self.claim.attempt.0 >= attempts_needed;
         (is_persistent && failing_for >= disable_after)
             .then_some(HealthChange::Disable(DisableCause::Failing))
+    }
+
+    /// Returns whether the endpoint has failed for long enough to get a notice. That is decided
+    /// like disabling, with a shorter time.
+    pub fn needs_notice(
+        &self,
+        observed_by_this_relay: Duration,
+        warn_after: Option<Duration>,
+        max_attempts: u32,
+    ) -> bool {
+        self.health_change_after(observed_by_this_relay, warn_after, max_attempts)
+            == Some(HealthChange::Disable(DisableCause::Failing))
     }
 }
 

@@ -21,6 +21,16 @@ pub const ENDPOINT_HEADER: &str = "outboxd-endpoint";
 /// The topic of test events.
 pub const TEST_TOPIC: &str = "outboxd.endpoint.test";
 
+/// The header of a test event's webhook. It holds the type whose example it is, or [`TEST_TOPIC`].
+pub const TEST_HEADER: &str = "outboxd-test";
+/// The header that tells a handler the format that its endpoint has chosen.
+pub const FORMAT_HEADER: &str = "outboxd-format";
+/// The header that accompanies a format, with the event's summary from the catalog.
+pub const SUMMARY_HEADER: &str = "outboxd-summary";
+
+/// What is shown or stored in place of a credential.
+pub const MASK: &str = "[secret]";
+
 pub const SECRET_PREFIX: &str = "whsec_";
 
 /// How long the previous secret also signs after a rotation, unless the caller chooses.
@@ -48,6 +58,7 @@ pub const RESERVED_HEADERS: [&str; 13] = [
 
 pub const TOO_MANY: &str =
     "the tenant already has 100 endpoints, which is the limit; delete one first";
+pub const STRAY_MASK: &str = "invalid endpoint URL or header: \"[secret]\" only stands for the value that is stored in its place; pass the full value";
 pub const TEST_WHILE_DISABLED: &str =
     "the endpoint is disabled; enable it before you send a test event";
 
@@ -119,6 +130,12 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
         !headers.keys().any(|name| is_reserved(name.to_ascii_lowercase())),
         "headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection",
     )
+}
+
+/// Refuses the masks of a sealed endpoint as the values of a new one.
+pub fn check_unmasked(url: &str, headers: &BTreeMap<String, String>) -> Result<(), String> {
+    let has_mask = url.contains(MASK) || headers.values().any(|value| value == MASK);
+    if has_mask { Err(STRAY_MASK.into()) } else { Ok(()) }
 }
 
 /// Accepts the format of Standard Webhooks, and any plain secret that another sender may have

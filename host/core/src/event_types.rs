@@ -4,7 +4,7 @@
 //! order, and the type still lets each recipient choose which of them it gets.
 
 use crate::endpoint_rules::TEST_TOPIC;
-use crate::{ENDPOINT_DISABLED_TOPIC, Lineage, TopicPattern};
+use crate::{ENDPOINT_NOTICE_TOPICS, Lineage, TopicPattern};
 
 /// A manifest's `event_type` and `subscribe_types`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,8 @@ impl EventTypes {
             headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
         };
         let is_published_by_outboxd = || {
-            [TEST_TOPIC, ENDPOINT_DISABLED_TOPIC].contains(&topic)
+            topic == TEST_TOPIC
+                || ENDPOINT_NOTICE_TOPICS.contains(&topic)
                 || Lineage::is_from_tick(header)
                 || Lineage::dead_letter_of(header).is_some()
         };

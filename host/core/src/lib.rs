@@ -10,6 +10,7 @@
 mod backoff;
 mod batch;
 pub mod binary;
+mod catalog;
 mod cause;
 mod checkpoint;
 mod claim;
@@ -17,8 +18,11 @@ pub mod concurrency;
 pub mod connection;
 mod database_url;
 mod decide;
+mod decimal;
 pub mod doubt_pauses;
 pub mod due_bounds;
+mod endpoint_choices;
+mod endpoint_config;
 mod endpoint_copy;
 mod endpoint_health;
 pub mod endpoint_rules;
@@ -37,6 +41,7 @@ mod mounts;
 mod order;
 mod outcome;
 pub mod pacing;
+mod payload_fields;
 mod policy;
 mod rate;
 pub mod retention;
@@ -52,6 +57,7 @@ mod url_credentials;
 
 pub use backoff::{Backoff, Jitter};
 pub use batch::{BATCH_COUNT_MAX, BatchLimits, Bisection};
+pub use catalog::{Catalog, CatalogEntry};
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use cause::{cause_matches, reason_of_quoting_cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
@@ -60,12 +66,13 @@ pub use database_url::{
     DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at,
 };
 pub use decide::{admit, decide};
+pub use endpoint_choices::{EndpointChoices, EndpointEvent, NO_LONGER_RECEIVES};
+pub use endpoint_config::EndpointConfig;
 pub use endpoint_copy::{
-    ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants,
-    endpoint_wants_event,
+    ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, why_not_sent,
 };
 pub use endpoint_health::{
-    Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls,
+    Contact, DisableCause, ENDPOINT_NOTICE_TOPICS, EndpointAttempt, EndpointCalls, EndpointNotice,
     EndpointStanding, FailingEndpoints, HealthChange,
 };
 pub use event_types::EventTypes;
@@ -83,6 +90,7 @@ pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
 pub use order::{OnDead, Order};
 pub use outcome::{Blame, Outcome, Reason};
+pub use payload_fields::{FieldValue, PayloadFields};
 pub use policy::RetryPolicy;
 pub use rate::{Bucket, Rate};
 pub use routing::Routing;

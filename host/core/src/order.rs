@@ -41,8 +41,8 @@ impl Order {
     /// [`OnDead::Block`], so does a dead letter, with two exceptions:
     ///
     /// - It expired. Its producer has declared that it may be missed.
-    /// - Its endpoint is missing or disabled. Otherwise enabling the endpoint would not resume
-    ///   delivery.
+    /// - Its endpoint is missing, is disabled or no longer receives it. Otherwise enabling the
+    ///   endpoint would not resume delivery.
     ///
     /// In a limited topic, a message also gives up its slot while it waits for a retry. In an
     /// unordered topic, every finished message frees its key, since it may date from when the
@@ -57,7 +57,8 @@ impl Order {
             Transition::Pending { .. } => matches!(self, Order::Limited { .. }),
             Transition::Released { .. } => false,
             Transition::Dead {
-                reason: Reason::Expired | Reason::NoEndpoint | Reason::EndpointDisabled,
+                reason:
+                    Reason::Expired | Reason::NoEndpoint | Reason::EndpointDisabled | Reason::Discarded,
                 ..
             } => true,
             Transition::Dead { .. } => on_dead == OnDead::Skip,

@@ -113,12 +113,14 @@ reasons! {
     /// The previous attempt's lease expired without a result. The message keeps this reason until
     /// the new attempt is settled.
     Lapsed = "lapsed",
-    /// An operator discarded the message.
+    /// An operator discarded the message, or its endpoint no longer receives it.
     Discarded = "discarded",
     /// The message names no tenant, or the endpoint of a copy was deleted or is another tenant's.
     NoEndpoint = "no-endpoint",
     /// The endpoint of a copy is disabled.
     EndpointDisabled = "endpoint-disabled",
+    /// The endpoint of a copy has a malformed config, or a format that the manifest doesn't list.
+    EndpointInvalid = "endpoint-invalid",
 }
 
 impl FromStr for Reason {

@@ -1,6 +1,8 @@
 //! Which messages a plugin gets. A replay needs to know that without running the plugin.
 
-use crate::{CopyTopic, EventTypes, Subscription, TenantSource, TopicPattern};
+use std::sync::Arc;
+
+use crate::{Catalog, CopyTopic, EventTypes, Subscription, TenantSource, TopicPattern};
 
 /// The part of a plugin's manifest that decides which messages it gets.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +15,9 @@ pub struct Routing {
     pub tenant: Option<TenantSource>,
     /// Set if the manifest has `event_type`.
     pub event_types: Option<EventTypes>,
+    /// The formats that its endpoints may choose.
+    pub formats: Vec<String>,
+    pub catalog: Arc<Catalog>,
 }
 
 impl Routing {
@@ -28,16 +33,6 @@ impl Routing {
     pub fn filters_out(&self, topic: &str, headers: &[(String, String)]) -> bool {
         self.subscribes_to(topic)
             && self.event_types.as_ref().is_some_and(|types| !types.wants(topic, headers))
-    }
-
-    /// Returns the name that the plugin matches against its endpoints' patterns: the event type, or
-    /// the topic if the plugin has no `event_type`.
-    pub fn name_for_endpoints<'a>(
-        &self,
-        topic: &'a str,
-        headers: &'a [(String, String)],
-    ) -> Option<&'a str> {
-        self.event_types.as_ref().map_or(Some(topic), |types| types.of(topic, headers))
     }
 
     /// Returns whether `topic` holds the copies that the plugin gets from one of its subscriptions.

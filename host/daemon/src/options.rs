@@ -46,6 +46,11 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         // Only `migrate --adopt` takes over a table that the application created.
         adopts: false,
         payload_max: config.payload_max,
+        // Citus has no endpoints.
+        endpoint_keys: match outbox.placement {
+            Some(_) => Default::default(),
+            None => config.endpoint_keys.clone(),
+        },
         memory_max: platform::machine().memory,
         on_delivered: match config.retention.delivered {
             Some(Duration::ZERO) => OnDelivered::Delete,

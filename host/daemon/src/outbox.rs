@@ -14,7 +14,7 @@ use outboxd_config::Config;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
 use outboxd_relay::delivery::{Dispatcher, Relay};
 use outboxd_relay::maintenance::{
-    Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints,
+    Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints, sealing,
 };
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
 use outboxd_store::{OutboxAdmin, OutboxError, Store};
@@ -198,6 +198,7 @@ impl OpenOutbox {
         self.start_writing_task(tasks, move |store, cadence| {
             repaired_endpoints::resume_until(store, routes.clone(), cadence)
         });
+        self.start_writing_task(tasks, sealing::seal_until);
 
         // Remove what is past its retention, erased or cancelled.
         let LiveRetention { global, topics } = retention;

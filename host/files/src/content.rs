@@ -21,6 +21,8 @@ pub struct Content {
     /// The name of the source file. `None` for a component.
     pub source_file: Option<String>,
     pub manifest: Option<String>,
+    /// The text of the catalog that the manifest names.
+    pub catalog: Option<String>,
     /// The text of `NAME.wasm.minisig`, `NAME.ts.minisig` and so on.
     pub signature: Option<String>,
     /// The version's ID: the SHA-256 of component and manifest, in hex. For a built-in component it
@@ -61,6 +63,7 @@ impl Content {
             component,
             source_file,
             manifest,
+            catalog: None,
             signature,
             digest,
             component_sha256,
@@ -91,6 +94,7 @@ impl Content {
                 digest.chain_update(manifest.as_deref().unwrap_or_default()).finalize(),
             ),
             manifest,
+            catalog: None,
             signature: None,
             component_sha256,
             is_built_in: false,
@@ -114,6 +118,15 @@ impl Content {
             );
         }
         Content { code, ..self }
+    }
+
+    /// Adds the catalog, which the digest covers.
+    pub fn with_catalog(mut self, catalog: Option<String>) -> Content {
+        if let Some(text) = &catalog {
+            let digest = Sha256::new().chain_update("catalog").chain_update(&self.digest);
+            self.digest = hex::encode(digest.chain_update(text).finalize());
+        }
+        Content { catalog, ..self }
     }
 
     /// Attaches a signature.

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use outboxd_core::machine::Shortage;
 
+use crate::catalog::read_catalog;
 use crate::content::Content;
 use crate::embedded::builtin::component_of;
 use crate::file::{
@@ -58,8 +59,8 @@ pub struct Stamps {
     main_file: Stamp,
     manifest: Option<Stamp>,
     signature: Option<Stamp>,
-    /// A hash of the files that a source file imports, and of their signatures.
-    imports: u64,
+    /// A hash of the catalog, of the files that a source file imports, and of their signatures.
+    other_files: u64,
     has_imports_in_subfolders: bool,
 }
 
@@ -183,7 +184,11 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
         Some(source) => read_imports(path, source)?,
         None => vec![],
     };
-    let stamps = read_stamps(path, &imports)?;
+    // The same goes for the manifest and its catalog. An error of the manifest is reported below.
+    let catalog_of = |manifest: &[u8]| read_catalog(path, &String::from_utf8_lossy(manifest));
+    let first_manifest = read_regular(&manifest_of(path), MANIFEST_BYTES_MAX).unwrap_or_default();
+    let catalog = catalog_of(&first_manifest)?;
+    let stamps = read_stamps(path, &imports, catalog.as_deref())?;
     if stamps.main_file.size == 0 {
         // Empty files must not count toward the plugin limit, or they could crowd out real plugins.
         return Err(io::Error::other("the file is empty"));
@@ -214,7 +219,10 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
             return Ok(None);
         }
     }
-    if read_stamps(path, &imports)? != stamps || main_file.len() as u64 != stamps.main_file.size {
+    let catalog = catalog_of(manifest.as_deref().unwrap_or_default())?;
+    if read_stamps(path, &imports, catalog.as_deref())? != stamps
+        || main_file.len() as u64 != stamps.main_file.size
+    {
         return Ok(None);
     }
 
@@ -230,7 +238,8 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
         }
         _ => Content::new(main_file.into(), manifest),
     };
-    Ok(Some(Found { file: path.into(), stamps, content: Some(content.signed(signature)) }))
+    let content = content.with_catalog(catalog).signed(signature);
+    Ok(Some(Found { file: path.into(), stamps, content: Some(content) }))
 }
 
 /// Lists the files that a source file imports, directly or not, relative to its folder. An error
@@ -271,7 +280,7 @@ fn signature_of(main_file: &Path) -> PathBuf {
     }
 }
 
-fn read_stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
+fn read_stamps(path: &Path, imports: &[Import], catalog: Option<&str>) -> io::Result<Stamps> {
     let optional_stamp = |part: &str, file: PathBuf| {
         // A manifest that is a dangling link is an error, and doesn't count as removed.
         let is_linked_manifest = || part == "manifest" && file.is_symlink();
@@ -288,7 +297,7 @@ fn read_stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
         main_file: Stamp::of(&require_regular(fs::metadata(path)?)?),
         manifest: optional_stamp("manifest", manifest_of(path))?,
         signature: optional_stamp("signature", signature_of(path))?,
-        imports: BuildHasherDefault::<DefaultHasher>::default().hash_one(imports),
+        other_files: BuildHasherDefault::<DefaultHasher>::default().hash_one((imports, catalog)),
         has_imports_in_subfolders: imports.iter().any(|import| import.path.contains('/')),
     })
 }

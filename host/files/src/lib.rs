@@ -12,6 +12,7 @@
 //! trust.rs         pins and signatures
 //! ```
 
+mod catalog;
 mod code_section;
 mod content;
 mod embedded;
@@ -25,6 +26,7 @@ pub mod manifest;
 mod source;
 mod trust;
 
+pub use catalog::read_catalog;
 pub use code_section::with_code;
 pub use content::Content;
 pub use embedded::builtin;

@@ -171,7 +171,9 @@ async fn compare_one(
     }
 
     let new_run = if handles(new, &summary.topic) {
-        Some(run_plugin(new, &claim, playback, replay).await?)
+        // A webhook's format and summary depend on the version's own manifest and catalog.
+        let own_claim = simulated_claim(new, id, recording)?;
+        Some(run_plugin(new, &own_claim, playback, replay).await?)
     } else {
         None
     };

@@ -351,11 +351,11 @@ pub(super) fn simulated_claim(
     id: MessageId,
     recording: &Recording,
 ) -> Result<Claim, String> {
-    let mut message = recording.message_for_plugin(id)?;
     let topic = &recording.message.summary.topic;
     if !handles(plugin, topic) {
         return Err(format!("the plugin's manifest does not list topic {topic:?}"));
     }
+    let mut message = recording.message_for_plugin(id, Some(&plugin.routing()))?;
     plugin.check_type(&mut message)?;
     let lease_id = LeaseId(Uuid::nil());
     let attempt = Attempt(1);

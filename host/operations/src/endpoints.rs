@@ -5,7 +5,7 @@
 //! audit log, which names the endpoint and its tenant but never a URL, a header or a secret. Only
 //! [`add`] and [`rotate`] return a secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_base::redact;
@@ -13,7 +13,7 @@ use outboxd_base::times::{moment, now_ms};
 use outboxd_core::Routing;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
-    Changed, Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState,
+    Changed, Deliveries, Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState,
     EndpointTarget, Extent, KeySummary, NewEndpoint, OperatorChange, OutboxAdmin, OutboxError,
     Search, new_endpoint_id, new_endpoint_secret,
 };
@@ -23,6 +23,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::actor::Person;
+use super::catalog::{self, CheckedConfig};
 use super::format::{IN_DOUBT, is_in_doubt};
 use super::replay::{Replay, Request};
 use super::{find, keys};
@@ -62,6 +63,7 @@ pub struct Update {
     pub url: Option<String>,
     pub topics: Option<Vec<String>>,
     pub headers: Option<BTreeMap<String, String>>,
+    pub config: Option<CheckedConfig>,
 }
 
 pub async fn list(
@@ -155,14 +157,30 @@ pub async fn tenants_of_keys(
     targets.into_iter().map(|target| (target.endpoint.id, target.endpoint.tenant)).collect()
 }
 
+/// Loads the endpoints of some copies, so that a replay or a dry run can follow their choices. A
+/// role that may not read the endpoints gets none, and delivery still checks them.
+pub(crate) async fn of_copies(
+    store: &dyn OutboxAdmin,
+    ids: BTreeSet<String>,
+) -> Result<Vec<Endpoint>, OutboxError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    match store.endpoint_targets(&Vec::from_iter(ids)).await {
+        Err(error) if error.is_broken() => Ok(Vec::new()),
+        targets => Ok(targets?.into_iter().map(|target| redacted(target.endpoint)).collect()),
+    }
+}
+
 pub async fn deliveries(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
+    which: Deliveries,
     after: Option<MessageId>,
     limit: u32,
 ) -> Result<DeliveryPage, OperationError> {
     let mut deliveries = store
-        .endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1))
+        .endpoint_deliveries(&endpoint.id, &endpoint.tenant, which, after, limit.saturating_add(1))
         .await?;
     // The stored error has advice for the operator. Replace it, because customers see this list.
     for delivery in deliveries.iter_mut().filter(|delivery| {
@@ -180,7 +198,7 @@ pub async fn add(
     store: &dyn OutboxAdmin,
     person: &Person,
     tenant: &str,
-    Update { url, topics, headers }: Update,
+    Update { url, topics, headers, config }: Update,
     secret: Option<String>,
 ) -> Result<(String, String), OperationError> {
     let new = NewEndpoint {
@@ -189,6 +207,7 @@ pub async fn add(
         topics: topics.unwrap_or_else(|| vec!["*".into()]),
         headers: headers.unwrap_or_default(),
         secret: secret.unwrap_or_else(new_endpoint_secret),
+        config: config.map(|config| config.0),
     };
     let id = new_endpoint_id();
     let add = OperatorChange::AddEndpoint { id: &id, new: &new };
@@ -244,10 +263,13 @@ pub async fn with_secrets(
     store: &dyn OutboxAdmin,
     id: &str,
 ) -> Result<EndpointTarget, OperationError> {
-    store.endpoint_targets(&[id.to_owned()]).await?.pop().ok_or_else(|| not_found(id))
+    let target = store.endpoint_targets(&[id.to_owned()]).await?.pop();
+    let mut target = target.ok_or_else(|| not_found(id))?;
+    target.open_error.take().map_or(Ok(target), |error| Err(OperationError::Invalid(error)))
 }
 
-/// Replaces the given fields. If the URL changes, the endpoint is tried again at once.
+/// Replaces the given fields. If the URL, the topics or the config change, the endpoint is tried
+/// again at once.
 pub async fn update(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -255,7 +277,8 @@ pub async fn update(
     new: Update,
     if_changed: IfChanged,
 ) -> Result<(), OperationError> {
-    let Update { url, topics, headers } = new;
+    let Update { url, topics, headers, config } = new;
+    let config = config.map(|config| config.0);
     require_valid(url.as_deref().map_or(Ok(()), rules::check_url))?;
     require_valid(topics.as_deref().map_or(Ok(()), rules::check_topics))?;
     require_valid(headers.as_ref().map_or(Ok(()), rules::check_headers))?;
@@ -266,20 +289,27 @@ pub async fn update(
             redact::MASK
         )));
     }
-    if headers.is_none() {
-        check_kept_headers(endpoint, url.as_deref(), &endpoint.header_names)?;
-    }
-    let fields =
-        [("URL", url.is_some()), ("topics", topics.is_some()), ("headers", headers.is_some())];
+    // A mask keeps the value of a sealed header.
+    let is_kept = |name: &&String| {
+        headers.as_ref().is_none_or(|new| new.get(*name).is_some_and(|value| value == redact::MASK))
+    };
+    let kept = Vec::from_iter(endpoint.header_names.iter().filter(is_kept).cloned());
+    check_kept_headers(endpoint, url.as_deref(), &kept)?;
+    let fields = [
+        ("URL", url.is_some()),
+        ("topics", topics.is_some()),
+        ("headers", headers.is_some()),
+        ("config", config.is_some()),
+    ];
     let fields: Vec<&str> =
         fields.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect();
     if fields.is_empty() {
         return Err(OperationError::Invalid(
-            "nothing to update; pass a new URL, topics or headers".into(),
+            "nothing to update; pass a new URL, topics, headers, filter or format".into(),
         ));
     }
     let has_new_url = match &url {
-        Some(url) => store.endpoint(&endpoint.id).await?.is_some_and(|stored| stored.url != *url),
+        Some(url) => with_secrets(store, &endpoint.id).await?.endpoint.url != *url,
         None => false,
     };
     let resume_in = if has_new_url { topics_with_keys(store).await? } else { Vec::new() };
@@ -287,7 +317,10 @@ pub async fn update(
         detail: format!(": {}", fields.join(", ")),
         if_changed,
         resume_in,
-        ..AuditedChange::new("update-endpoint", EndpointChange::Update { url, topics, headers })
+        ..AuditedChange::new(
+            "update-endpoint",
+            EndpointChange::Update { url, topics, headers, config },
+        )
     };
     change.apply(store, person, endpoint).await
 }
@@ -477,13 +510,20 @@ pub async fn delete(
         .await
 }
 
-/// Publishes a test event, and returns its ID.
+/// Publishes a test event, and returns its ID. With `event_type`, it is that type's example in the
+/// plugins' catalog.
 pub async fn send_test_event(
     store: &dyn OutboxAdmin,
     person: &Person,
     endpoint: &Endpoint,
+    event_type: Option<&str>,
+    plugins: &[Routing],
 ) -> Result<MessageId, OperationError> {
-    let event = &endpoint.test_event().map_err(to_operation_error)?;
+    let event = endpoint.test_event().map_err(to_operation_error)?;
+    let event = &match event_type {
+        Some(event_type) => catalog::with_example(event, event_type, plugins)?,
+        None => event,
+    };
     let id = MessageId(Uuid::now_v7());
     let what = audit_name(&endpoint.id, &endpoint.tenant);
     person
@@ -586,10 +626,7 @@ fn truncate_to_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
 
 /// Redacts the endpoint's URL, because customers put tokens into their URLs.
 fn redacted(endpoint: Endpoint) -> Endpoint {
-    Endpoint {
-        url: redact::text_with_urls(&redact::endpoint_url(&endpoint.url)).into_owned(),
-        ..endpoint
-    }
+    Endpoint { url: redact::masked_endpoint_url(&endpoint.url), ..endpoint }
 }
 
 /// Returns a URL up to its path. Two spellings of one origin count as different.

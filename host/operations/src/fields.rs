@@ -4,20 +4,16 @@
 //! parsed here, because each database compares JSON in its own way, and on PostgreSQL one invalid
 //! payload would fail the statement.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
-use outboxd_core::MessageId;
+use outboxd_core::{FieldValue, MessageId, PayloadFields};
 use outboxd_store::{OutboxAdmin, OutboxError, Scanned, Search};
-use serde_json::value::RawValue;
 
 /// The most payloads that are loaded into memory at once.
 pub(crate) const PAYLOADS_AT_ONCE: usize = 100;
 
 /// A scan stops early once it has loaded this many bytes of payloads.
 const LOADED_BYTES_MAX: usize = 64 << 20;
-
-/// JSON that is nested more deeply than this is not searched.
-const DEPTH_MAX: usize = 32;
 
 /// A search of the form `payload.PATH=VALUE`.
 pub(crate) struct FieldSearch<'a> {
@@ -91,63 +87,17 @@ impl<'a> FieldSearch<'a> {
     }
 
     fn matches(&self, payload: &[u8]) -> bool {
-        let Ok(json) = serde_json::from_slice(payload) else { return false };
-        if self.has_value_at(json, self.path, 0) {
-            return true;
-        }
+        let fields = PayloadFields::new(payload);
+        let wanted = FieldValue::string(self.value.clone());
+        let has_value_at = |path: &str| fields.find(path, |value| value.equals(&wanted)).is_some();
         // Also accept `items[0]`, as JavaScript writes it, and `items[]`, as the comparison of two
         // plugin versions shows it.
         let dotted = || self.path.replace("[]", "").replace('[', ".").replace(']', "");
-        self.path.contains('[') && self.has_value_at(json, &dotted(), 0)
-    }
-
-    /// Returns whether `json` has the value at `path`. In an array, a number in the path selects
-    /// one element. Without a number, any element may match.
-    fn has_value_at(&self, json: &RawValue, path: &str, depth: usize) -> bool {
-        if depth > DEPTH_MAX {
-            return false;
-        }
-        let text = json.get();
-        let child_matches = |name: &str, value| {
-            path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1))
-        };
-        match text.as_bytes().first() {
-            Some(b'{') => {
-                let fields: BTreeMap<String, &RawValue> =
-                    serde_json::from_str(text).unwrap_or_default();
-                fields.into_iter().any(|(name, value)| child_matches(&name, value))
-            }
-            Some(b'[') => {
-                let items: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
-                let is_numbered =
-                    path.split('.').next().is_some_and(|name| name.parse::<usize>().is_ok());
-                items.into_iter().enumerate().any(|(index, item)| {
-                    if is_numbered {
-                        child_matches(&index.to_string(), item)
-                    } else {
-                        self.has_value_at(item, path, depth + 1)
-                    }
-                })
-            }
-            // Anything else has no children, so the path must end here.
-            _ if !path.is_empty() => false,
-            Some(b'"') => serde_json::from_str::<String>(text).is_ok_and(|text| text == self.value),
-            _ => without_trailing_zeros(text) == without_trailing_zeros(&self.value),
-        }
+        has_value_at(self.path) || (self.path.contains('[') && has_value_at(&dotted()))
     }
 }
 
-/// Returns the rest of a path that starts with `name`, which may contain dots itself.
-fn path_after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
-    if name.is_empty() {
-        return None;
-    }
-    let rest = path.strip_prefix(name)?;
-    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('.') }
-}
-
-/// Removes the trailing zeros of a decimal fraction, so that `1.50` equals `1.5`. Numbers are
-/// compared as text, because parsing them would round long IDs.
+/// Removes the trailing zeros of a decimal fraction, so that `1.50` also finds `1.5`.
 fn without_trailing_zeros(text: &str) -> &str {
     let has_fraction = text
         .split_once('.')

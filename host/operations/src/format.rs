@@ -58,6 +58,14 @@ pub fn fate(message: &MessageSummary) -> String {
         }
         _ if is_in_doubt(message) => IN_DOUBT.into(),
         ("dead", Some(Reason::Cancelled)) => "cancelled by its plugin".into(),
+        ("dead", Some(Reason::Discarded))
+            if message
+                .last_error
+                .as_ref()
+                .is_some_and(|it| it.starts_with(outboxd_core::NO_LONGER_RECEIVES)) =>
+        {
+            "discarded, because its endpoint no longer receives it".into()
+        }
         ("dead", Some(Reason::Discarded)) => "discarded by an operator".into(),
         ("dead", Some(Reason::Expired)) => "expired before it was delivered".into(),
         ("dead", Some(Reason::TooLarge)) => "too large to deliver".into(),
@@ -125,6 +133,7 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
         Ok(Reason::Lapsed) => "lease expired",
         Ok(Reason::NoEndpoint) => "no endpoint",
         Ok(Reason::EndpointDisabled) => "endpoint disabled",
+        Ok(Reason::EndpointInvalid) => "invalid filter or format",
         _ => reason,
     })
 }

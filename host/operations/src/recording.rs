@@ -6,8 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outboxd_core::{Checkpoint, CopyTopic, EndpointCopy, Message, MessageId, Payload, binary};
-use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
+use outboxd_core::endpoint_rules::FORMAT_HEADER;
+use outboxd_core::{
+    Checkpoint, CopyTopic, EndpointConfig, EndpointCopy, Message, MessageId, Payload, Reason,
+    Routing, binary,
+};
+use outboxd_store::{Endpoint, HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
 use serde_json::{Value, json};
 
 pub use super::anonymize::Redaction;
@@ -20,6 +24,8 @@ use outboxd_base::redact;
 pub struct Recording {
     pub message: MessageDetail,
     pub checkpoint: Option<Checkpoint>,
+    /// The endpoint that it is a copy for, as that is now.
+    pub endpoint: Option<Endpoint>,
 }
 
 impl Recording {
@@ -28,7 +34,12 @@ impl Recording {
         id: MessageId,
     ) -> Result<Option<Recording>, OutboxError> {
         let Some(message) = store.whole(id).await? else { return Ok(None) };
-        Ok(Some(Recording { message, checkpoint: store.checkpoint(id).await? }))
+        let summary = &message.summary;
+        let endpoint_id =
+            summary.key.clone().filter(|_| CopyTopic::is_for_endpoints(&summary.topic));
+        let endpoint =
+            super::endpoints::of_copies(store, endpoint_id.into_iter().collect()).await?.pop();
+        Ok(Some(Recording { message, checkpoint: store.checkpoint(id).await?, endpoint }))
     }
 
     /// The payload, unless it could not be read byte for byte.
@@ -61,8 +72,12 @@ impl Recording {
     }
 
     /// The message as a relay hands it to a plugin. An endpoint's copy has its original's ID, topic
-    /// and key.
-    pub(crate) fn message_for_plugin(&self, id: MessageId) -> Result<Message, String> {
+    /// and key. With the plugin's `routing`, it fails if a relay would not send that copy.
+    pub(crate) fn message_for_plugin(
+        &self,
+        id: MessageId,
+        routing: Option<&Routing>,
+    ) -> Result<Message, String> {
         let summary = &self.message.summary;
         let message = Message {
             id,
@@ -72,8 +87,18 @@ impl Recording {
             headers: self.headers().into_iter().collect(),
             created_at_ms: summary.created_at_ms.max(0) as u64,
         };
+        if let Some((endpoint, routing)) = self.endpoint.as_ref().zip(routing) {
+            return routing.webhook(&message, endpoint.choices()).map_err(|(reason, why)| {
+                let verb = if reason == Reason::Discarded { "discard" } else { "dead-letter" };
+                format!("a relay would {verb} it: {why}")
+            });
+        }
         Ok(if CopyTopic::is_for_endpoints(&message.topic) {
-            EndpointCopy::restore(&message)
+            let mut webhook = EndpointCopy::restore(&message);
+            let config =
+                self.endpoint.as_ref().and_then(|it| EndpointConfig::parse(&it.config).ok());
+            webhook.headers.extend(config.and_then(|it| Some((FORMAT_HEADER.into(), it.format?))));
+            webhook
         } else {
             Message {
                 id: message.shown_id(),
@@ -144,7 +169,7 @@ impl Recording {
     ) -> Result<(ExactJson, BTreeSet<String>), String> {
         // Turn each part that may contain private data into JSON.
         let id = self.message.summary.id.parse().map_err(|_| "its ID is not a UUID")?;
-        let plugin_message = self.message_for_plugin(MessageId(id))?;
+        let plugin_message = self.message_for_plugin(MessageId(id), None)?;
         let bytes = self.payload()?;
         let is_binary = self.message.content_type.is_some();
         // `usual` asks to redact what is commonly private, such as credentials and email addresses.

@@ -60,7 +60,7 @@ impl Candidates {
             ceiling: options.ceiling.clone(),
             default_retry: options.default_policy.clone(),
         };
-        let manifest = rules.parse(&name, text)?;
+        let manifest = rules.parse(&name, text)?.with_catalog(content.catalog.as_deref())?;
         let sandbox = SandboxOptions { slots: 1, pooling: Pooling::Off, ..options.sandbox.clone() };
         Ok((
             running,

@@ -139,6 +139,10 @@ impl OnePlugin {
         })
     }
 
+    pub fn routing(&self) -> outboxd_core::Routing {
+        self.manifest.routing(&self.version_handler.version.name)
+    }
+
     pub fn event_types(&self) -> Option<&EventTypes> {
         self.version_handler.version.manifest.event_types.as_ref()
     }

@@ -6,17 +6,18 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use outboxd_admin::operations::act::{RATE_DEFAULT, spacing};
+use outboxd_admin::operations::catalog::{CheckedConfig, config_parts};
 use outboxd_admin::operations::endpoints::{self, IfChanged, Rotation, Update};
 use outboxd_admin::operations::format::{counted, describe_in_doubt_skipped};
 use outboxd_base::input;
-use outboxd_store::{Changed, Endpoint, OutboxAdmin};
+use outboxd_store::{Changed, Endpoint, OutboxAdmin, Sealing};
 use serde_json::json;
 
 use super::change::{self, Effect, command_error};
 use super::options::Global;
 use super::replay::describe_spread;
 use super::show_endpoints::{self, ListArgs, ShowArgs};
-use super::{filters, output, user};
+use super::{endpoint_keys, filters, output, user};
 use outboxd_config::WrongSettings;
 
 /// The largest `--secret-file`, in bytes.
@@ -40,7 +41,7 @@ pub enum EndpointsCommand {
         #[command(flatten)]
         secret: Secret,
     },
-    /// Change an endpoint's URL, topics or headers
+    /// Change an endpoint's URL, topics, headers, filter or format
     Update {
         #[command(flatten)]
         endpoint: Id,
@@ -96,7 +97,28 @@ pub enum EndpointsCommand {
         yes: bool,
     },
     /// Send a test event to an endpoint, and print the event's ID
-    Test(Id),
+    Test {
+        #[command(flatten)]
+        endpoint: Id,
+        /// Send the catalog's example of this event type
+        #[arg(long = "type", value_name = "TYPE")]
+        event_type: Option<String>,
+    },
+    /// List the event types and formats that endpoints can choose
+    Catalog {
+        /// Print JSON, with each type's example
+        #[arg(long)]
+        json: bool,
+    },
+    /// Create a key for endpoint_keys, which seals endpoints' secrets
+    GenerateKey {
+        /// New file for the key; "-" prints it
+        file: PathBuf,
+    },
+    /// Seal every endpoint with the first of endpoint_keys, so that the others can be removed
+    Reseal,
+    /// Store every endpoint's secrets unencrypted again. Stop the relays first
+    Unseal,
 }
 
 #[derive(Debug, Args)]
@@ -121,12 +143,33 @@ pub struct Fields {
     /// Extra header for each request. Repeat to list all
     #[arg(long = "header", value_name = "NAME=VALUE")]
     headers: Vec<String>,
+    /// Receive only events whose payload matches, as in '{"payload.region": ["eu", "uk"]}'. An
+    /// empty value removes the filter
+    #[arg(long, value_name = "JSON")]
+    filter: Option<String>,
+    /// One of the manifest's endpoints.formats. An empty value selects the default
+    #[arg(long, value_name = "NAME")]
+    format: Option<String>,
 }
 
 impl Fields {
     /// Combines the options with `url`. Headers are parsed here instead of by clap, whose error
-    /// would quote a value that may be a credential.
-    fn into_update(self, url: Option<String>) -> anyhow::Result<Update> {
+    /// would quote a value that may be a credential. A filter or format that is not given stays as
+    /// in `old_config`.
+    fn into_update(
+        self,
+        global: &Global,
+        url: Option<String>,
+        old_config: &str,
+    ) -> anyhow::Result<Update> {
+        let mut config = None;
+        if self.filter.is_some() || self.format.is_some() {
+            let (old_filter, old_format) = config_parts(old_config);
+            let filter = self.filter.unwrap_or(old_filter);
+            let format = self.format.unwrap_or(old_format);
+            let checked = CheckedConfig::of_parts(&filter, &format, &filters::routing(global)?);
+            config = Some(checked.map_err(command_error)?);
+        }
         let header = |text: &String| {
             text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
         };
@@ -141,6 +184,7 @@ impl Fields {
             url,
             topics: if topics.is_empty() { None } else { Some(topics) },
             headers: if self.headers.is_empty() { None } else { Some(headers) },
+            config,
         })
     }
 }
@@ -182,6 +226,14 @@ impl Secret {
 
 pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Result<()> {
     let effect = match command {
+        EndpointsCommand::Catalog { json } => return show_endpoints::catalog(global, json),
+        EndpointsCommand::GenerateKey { file } => return endpoint_keys::generate(&file),
+        EndpointsCommand::Reseal => {
+            return endpoint_keys::rewrite_all(global, Sealing::Reseal).await;
+        }
+        EndpointsCommand::Unseal => {
+            return endpoint_keys::rewrite_all(global, Sealing::Unseal).await;
+        }
         EndpointsCommand::List(_) | EndpointsCommand::Show(_) => Effect::None,
         EndpointsCommand::Delete { .. }
         | EndpointsCommand::Disable { .. }
@@ -198,7 +250,7 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         EndpointsCommand::List(args) => show_endpoints::list(store, args).await?,
         EndpointsCommand::Show(args) => show_endpoints::show(store, args).await?,
         EndpointsCommand::Add { tenant, url, fields, secret: secret_options } => {
-            let fields = fields.into_update(Some(url))?;
+            let fields = fields.into_update(global, Some(url), "{}")?;
             let imported_secret = secret_options.read()?;
             let (id, signing_secret) =
                 endpoints::add(store, &operator, &tenant, fields, imported_secret)
@@ -207,13 +259,16 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             secret_options.print(&id, &signing_secret)?;
         }
         EndpointsCommand::Update { endpoint, url, fields, no_headers } => {
-            let mut update = fields.into_update(url)?;
             let endpoint = endpoint.find(store).await?;
+            let mut update = fields.into_update(global, url, &endpoint.config)?;
+            // The new config may include a part of the one that was read.
+            let if_changed =
+                if update.config.is_some() { IfChanged::Refuse } else { IfChanged::Apply };
             if no_headers {
                 // An empty map removes the headers, whereas `None` would keep them.
                 update.headers.get_or_insert_default();
             }
-            endpoints::update(store, &operator, &endpoint, update, IfChanged::Apply)
+            endpoints::update(store, &operator, &endpoint, update, if_changed)
                 .await
                 .map_err(command_error)?;
             report(&endpoint, "is updated");
@@ -284,14 +339,25 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             endpoints::delete(store, &operator, &endpoint).await.map_err(command_error)?;
             report(&endpoint, "is deleted");
         }
-        EndpointsCommand::Test(endpoint) => {
+        EndpointsCommand::Test { endpoint, event_type } => {
             let endpoint = endpoint.find(store).await?;
-            output::line(
-                endpoints::send_test_event(store, &operator, &endpoint)
-                    .await
-                    .map_err(command_error)?,
+            let plugins = match event_type {
+                Some(_) => show_endpoints::plugins_with_catalogs(global)?,
+                None => Vec::new(),
+            };
+            let sent = endpoints::send_test_event(
+                store,
+                &operator,
+                &endpoint,
+                event_type.as_deref(),
+                &plugins,
             );
+            output::line(sent.await.map_err(command_error)?);
         }
+        EndpointsCommand::Catalog { .. }
+        | EndpointsCommand::GenerateKey { .. }
+        | EndpointsCommand::Reseal
+        | EndpointsCommand::Unseal => unreachable!("they have returned above"),
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ mod capture;
 mod change;
 mod demo;
 mod doctor;
+mod endpoint_keys;
 mod endpoints;
 mod environment;
 mod erase;

@@ -191,6 +191,7 @@ fn note_caveats(selection: &Selection, folder: &PluginFolder) {
     }
     let counts = selection.counts();
     let notes = [
+        selection.describe_unwanted_skipped(),
         selection.describe_discarded_skipped().map(|note| note + "; add --reason discarded to send only those"),
         counts.describe_fanned_out().map(|note| {
             let for_recipients = selection.left_out().named();

@@ -1,14 +1,20 @@
-//! `outboxd endpoints list` and `show`. Customers wrote most of this text, so all of it is escaped.
+//! `outboxd endpoints list`, `show` and `catalog`. Customers wrote most of this text, so all of it
+//! is escaped.
 
 use clap::Args;
+use outboxd_admin::operations::catalog::{Catalog, config_parts};
 use outboxd_admin::operations::endpoints;
-use outboxd_core::{MessageId, one_line};
-use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, OutboxAdmin};
+use outboxd_config::WrongSettings;
+use outboxd_core::{MessageId, Routing, one_line};
+use outboxd_store::{Deliveries, Endpoint, EndpointDelivery, EndpointState, OutboxAdmin};
 use serde::Serialize;
 
 use super::change::command_error;
+use super::doctor::manifests::PluginFolder;
 use super::endpoints::Id;
+use super::options::Global;
 use super::output::{self, moment, relative};
+use super::settings;
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
@@ -33,6 +39,9 @@ pub struct ListArgs {
 pub struct ShowArgs {
     #[command(flatten)]
     endpoint: Id,
+    /// Show only dead letters and deliveries that wait for a retry
+    #[arg(long)]
+    failed: bool,
     /// Show at most this many deliveries
     #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -71,9 +80,11 @@ fn endpoint_row(endpoint: &Endpoint) -> Vec<String> {
 
 pub async fn show(store: &dyn OutboxAdmin, args: ShowArgs) -> anyhow::Result<()> {
     let endpoint = args.endpoint.find(store).await?;
-    let page = endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit)
-        .await
-        .map_err(command_error)?;
+    let which = if args.failed { Deliveries::Failed } else { Deliveries::All };
+    let page =
+        endpoints::deliveries(store, &endpoint, which, args.after.map(MessageId), args.limit)
+            .await
+            .map_err(command_error)?;
     if args.json {
         output::json(&WithDeliveries { endpoint: &endpoint, deliveries: &page.deliveries })?;
     } else {
@@ -82,6 +93,30 @@ pub async fn show(store: &dyn OutboxAdmin, args: ShowArgs) -> anyhow::Result<()>
         output::list("deliveries", page.deliveries, args.limit, false, &header, delivery_row)?;
     }
     note_next_page(page.next);
+    Ok(())
+}
+
+/// Reads the manifests, and fails if a catalog is missing or invalid.
+pub fn plugins_with_catalogs(global: &Global) -> anyhow::Result<Vec<Routing>> {
+    let mut folder = PluginFolder::read(&settings::load_for_command(global)?);
+    folder.catalog_errors.pop().map_or(Ok(folder.routing), |error| Err(WrongSettings::one(error)))
+}
+
+pub fn catalog(global: &Global, is_json: bool) -> anyhow::Result<()> {
+    let catalog = Catalog::of(&plugins_with_catalogs(global)?);
+    if is_json {
+        return output::json(&catalog);
+    }
+    if catalog.event_types.is_empty() {
+        output::note("no manifest lists event types; name a file of them in endpoints.catalog");
+    }
+    for event_type in &catalog.event_types {
+        output::line(one_line(&format!("{}: {}", event_type.name, event_type.description), 4000));
+        output::line(format!("  fields: {}", one_line(&event_type.fields.join(", "), 4000)));
+    }
+    if !catalog.formats.is_empty() {
+        output::line(format!("formats: {}", catalog.formats.join(", ")));
+    }
     Ok(())
 }
 
@@ -102,11 +137,14 @@ fn format_details(endpoint: &Endpoint) -> String {
     let when = |prefix: &str, at: Option<i64>| {
         at.map(|at| format!("{prefix}{} ({})", moment(at), relative(at)))
     };
+    let (filter, format) = config_parts(&endpoint.config);
     let fields = [
         ("endpoint", Some(endpoint.id.clone())),
         ("tenant", Some(endpoint.tenant.clone())),
         ("url", Some(endpoint.url.clone())),
         ("topics", Some(endpoint.topics.join(", "))),
+        ("filter", Some(filter).filter(|filter| !filter.is_empty())),
+        ("format", Some(format).filter(|format| !format.is_empty())),
         ("headers", Some(endpoint.header_names.join(", ")).filter(|names| !names.is_empty())),
         ("state", Some(endpoint.state.as_str().into())),
         ("disabled", when("", endpoint.disabled_at_ms)),

@@ -77,9 +77,10 @@ pub use deploys::{OutboxDeploys, PauseChange, Paused, PluginPause};
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
 pub use due::{Due, DueTopic};
+pub use endpoints::sealing::{EndpointKeys, KeyUse, SealedPage, Sealing};
 pub use endpoints::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
-    NewEndpoint, OutboxEndpoints, new_endpoint_id, new_endpoint_secret,
+    Deliveries, Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState,
+    EndpointTarget, NewEndpoint, OutboxEndpoints, new_endpoint_id, new_endpoint_secret,
 };
 pub use error::{ErrorCause, ErrorClass, OutboxError};
 pub use migrate::{

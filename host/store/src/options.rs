@@ -8,8 +8,8 @@ use std::time::Duration;
 use outboxd_core::{Jitter, PAYLOAD_BYTES_MAX_DEFAULT, TableName, connection};
 use uuid::Uuid;
 
-use crate::OutboxError;
 use crate::citus::Shard;
+use crate::{EndpointKeys, OutboxError};
 
 /// How much longer than `statement_timeout` to wait before a server counts as frozen. A working
 /// server has cancelled the statement by then.
@@ -43,6 +43,8 @@ pub struct StoreOptions {
     pub adopts: bool,
     /// The largest payload that is loaded. Bytes. Default 1 MiB.
     pub payload_max: u64,
+    /// The keys that seal the secrets of customers' endpoints. Default: none.
+    pub endpoint_keys: EndpointKeys,
     /// The process's memory limit, which decides the largest row that SQLite may load. Bytes.
     /// Default: none.
     pub memory_max: Option<u64>,
@@ -152,6 +154,7 @@ impl Default for StoreOptions {
             shard: None,
             adopts: true,
             payload_max: PAYLOAD_BYTES_MAX_DEFAULT,
+            endpoint_keys: EndpointKeys::default(),
             memory_max: None,
             on_delivered: OnDelivered::Keep,
             notify: Notify::Listen,

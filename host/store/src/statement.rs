@@ -165,7 +165,7 @@ macro_rules! with_common_names {
             "sql/endpoints": list_endpoints endpoints_of_tenants endpoints_with_secrets
                 endpoints_to_resume endpoint_deliveries endpoint_counts failing_tenants
                 add_endpoint lock_endpoint update_endpoint
-                rotate_endpoint_secret record_endpoint_health publish_endpoint_message;
+                write_endpoint_secrets record_endpoint_health publish_endpoint_message;
             "sql/schedules": list_schedules register_schedule publish_tick;
             "sql/shared_limits": read_limit;
             "sql/control": list_markers_with_time;
@@ -177,7 +177,7 @@ macro_rules! with_common_names {
             "sql/connection": ping;
             "../database/sql/checkpoints": show_checkpoint;
             "../database/sql/endpoints": show_endpoint disable_endpoint enable_endpoint
-                delete_endpoint;
+                delete_endpoint mark_endpoint_notified endpoints_to_seal endpoints_by_key;
             "../database/sql/stats": read_progress;
             "../database/sql/schedules": record_tick;
             "../database/sql/shared_limits": add_limit write_limit;

@@ -18,7 +18,8 @@ use outboxd_core::failure::HELD_BACK;
 const OBJECTS: &str = "control keys interventions tallies schedules limits replacements versions sleepers seq asleep readable \
     new_id wake alone is_valid should_wake is_first require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
-    endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
+    endpoint_add endpoint_update endpoint_configure endpoint_rotate endpoint_disable endpoint_enable endpoint_delete \
+    endpoint_test upgrade";
 
 /// The slots of indexes and triggers, each with the suffix of its name.
 const INDEXES_AND_TRIGGERS: [(&str, &str); 16] = [
@@ -115,7 +116,7 @@ impl Names {
         names.set_fragment("epoch_ms", "(extract(epoch from now()) * 1000)::bigint");
         PARAMETERS.into_iter().for_each(|(slot, _)| names.set_fragment(slot, slot));
         fragments!(names, "postgres/sql/fragments":
-            summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
+            summary_columns endpoint_columns secret_columns not_cancelled next_history set_lease claimed_columns
             pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
             snapshot_age blocks_key first_held_back held_back_ms has_large_headers
             conditions_are_functions);
@@ -163,7 +164,7 @@ impl Names {
             .into_iter()
             .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
-            summary_columns endpoint_columns not_cancelled last_history_entry failing_since
+            summary_columns endpoint_columns secret_columns not_cancelled last_history_entry failing_since
             descends_from_ids held_back_ms);
         names.set_fragment(
             "is_waiting_replay",
@@ -217,7 +218,7 @@ impl Names {
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
-            unfinished_messages failing_since summary_columns endpoint_columns not_cancelled
+            unfinished_messages failing_since summary_columns endpoint_columns secret_columns not_cancelled
             next_history set_lease claimed_columns topics_of_copies lease_horizon blocks_key
             first_held_back held_back_ms fits_in_memory);
         names.set("row_bytes_max", i64::MAX.to_string());

@@ -7,7 +7,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_headers longtext character set utf8mb4,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 36'
+comment 'outboxd revision 43'
 modifies sql data
 sql security invoker
 begin
@@ -22,6 +22,10 @@ begin
     end if;
     set new_url = coalesce(new_url, '');
     {check_endpoint};
+    if instr(cast(new_url as binary), '[secret]') > 0 or instr(cast(new_headers as binary), '"[secret]"') > 0 then
+        signal sqlstate '22023' set message_text =
+            'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value';
+    end if;
     {choose_secret};
     while is_taken do
         set free_slot = free_slot + 1;

@@ -240,6 +240,7 @@ impl World {
             topics,
             headers: BTreeMap::new(),
             secret: new_endpoint_secret(),
+            config: None,
         };
         self.endpoints
             .insert(recipient, self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap());

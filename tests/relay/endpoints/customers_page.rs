@@ -14,10 +14,6 @@ on_every_database! {
     a_dead_webhook_is_found_by_its_event_after_that_was_deleted,
 }
 
-fn outboxd(shop: &Shop, command: &str) -> String {
-    shop.stage.outboxd(&Vec::from_iter(command.split(' '))).ok()
-}
-
 fn a_paused_endpoints_webhooks_show_no_attempt_in_the_past(stage: Stage) {
     let shop = Shop::open(stage, "retry.max = '6h'");
     shop.receiver.answer(|_| Answer::status(429).header("retry-after", "3600"));
@@ -31,7 +27,7 @@ fn a_paused_endpoints_webhooks_show_no_attempt_in_the_past(stage: Stage) {
         execute(&shop.stage.database, block(reference, "On SQLite"));
     }
 
-    let shown = outboxd(&shop, &format!("endpoints show {} --json", acme.id));
+    let shown = shop.outboxd(&format!("endpoints show {} --json", acme.id));
 
     let shown: Value = serde_json::from_str(&shown).unwrap();
     let rows = shown["deliveries"].as_array().unwrap().iter();
@@ -55,7 +51,7 @@ fn a_dead_webhook_is_found_by_its_event_after_that_was_deleted(stage: Stage) {
 
     for recipient in [&format!("--endpoint {}", acme.id), "--subscriber crm"] {
         for filter in [&id, "--key order-7", "--topic orders.paid", "--key ann --state dead"] {
-            let said = outboxd(&shop, &format!("replay {recipient} {filter} --dry-run"));
+            let said = shop.outboxd(&format!("replay {recipient} {filter} --dry-run"));
             assert!(said.contains(" 1 message "), "{recipient} {filter}: {said}");
         }
     }
@@ -67,7 +63,7 @@ fn a_replay_of_a_period_looks_for_a_newly_added_topic_only_if_asked() {
     let acme = shop.add("acme", "/", "orders.*");
     let count = |more: &str| {
         let said =
-            outboxd(&shop, &format!("replay --endpoint {} --since 1d --dry-run{more}", acme.id));
+            shop.outboxd(&format!("replay --endpoint {} --since 1d --dry-run{more}", acme.id));
         said.split(' ').find_map(|word| word.parse::<u32>().ok()).unwrap()
     };
     shop.publish("orders.paid", "acme", &[]);
@@ -76,7 +72,7 @@ fn a_replay_of_a_period_looks_for_a_newly_added_topic_only_if_asked() {
     shop.publish("orders.paid", "acme", &[]);
     shop.publish("users", "acme", &[]);
     shop.run_once();
-    outboxd(&shop, &format!("endpoints update {} --topic *", acme.id));
+    shop.outboxd(&format!("endpoints update {} --topic *", acme.id));
 
     assert_eq!(["", " --missed", " --topic users"].map(count), [1, 1, 1]);
     // Retention may have deleted later copies too.
@@ -89,7 +85,7 @@ fn a_test_event_in_the_standard_format_is_wrapped_once() {
     let shop = Shop::open(Stage::any(), "settings.format = 'standard'");
     let acme = shop.add("acme", "/", "orders.*");
 
-    outboxd(&shop, &format!("endpoints test {}", acme.id));
+    shop.outboxd(&format!("endpoints test {}", acme.id));
     shop.run_once();
 
     let body = shop.at("/")[0].json();
@@ -98,25 +94,13 @@ fn a_test_event_in_the_standard_format_is_wrapped_once() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL"]
-fn the_guides_query_warns_each_customer_once_for_each_outage() {
-    let shop = Shop::open(Stage::postgres(), "");
-    let guide = include_str!("../../../docs/guides/customer-endpoints.md");
-    for (tenant, path) in [("acme", "/a"), ("acme", "/b"), ("recent", "/"), ("healthy", "/")] {
-        shop.add(tenant, path, "*");
-    }
-    let warnings_after = |tenant: &str, hours: u32| {
-        let database = &shop.stage.database;
-        let since = format!("failing_since = now() - interval '{hours} hours'");
-        execute(
-            database,
-            &format!("update outbox_endpoints set {since} where tenant = '{tenant}'"),
-        );
-        execute(database, block(guide, "Warn a customer before that"));
-        number(database, "select count(*) from outbox where topic = 'endpoint-warnings'")
-    };
+fn a_webhook_that_was_never_sent_says_so_without_the_plugins_error() {
+    let shop = Shop::open(Stage::any(), "settings.'header.x-plan' = '{header.internal}'");
+    let acme = shop.add("acme", "/", "*");
+    shop.publish("users", "acme", &[]);
 
-    let counts = [("acme", 30), ("recent", 2), ("acme", 25)].map(|(t, h)| warnings_after(t, h));
+    shop.run_once();
 
-    assert_eq!(counts, [1, 1, 2]);
+    let shown = shop.outboxd(&format!("endpoints show {} --failed --json", acme.id));
+    assert!(shown.contains("Not sent: the sender could not prepare the request"), "{shown}");
 }

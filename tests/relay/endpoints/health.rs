@@ -42,7 +42,9 @@ fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
 
     assert_eq!(
         notifications(&shop),
-        [json!({ "endpoint_id": acme.id, "tenant": "acme", "reason": "gone" })]
+        [
+            json!({ "endpoint_id": acme.id, "tenant": "acme", "reason": "gone", "url": shop.receiver.url("/gone"), "http_status": 410 })
+        ]
     );
     assert_eq!(
         (shop.at("/gone").len(), &shop.endpoint(&acme)["disabled_reason"]),
@@ -80,13 +82,45 @@ fn failures_disable_an_endpoint_unless_a_success_interrupts_them() {
 
     assert_eq!(
         notifications(&shop),
-        [json!({ "endpoint_id": broken.id, "tenant": "acme", "reason": "failing" })]
+        [
+            json!({ "endpoint_id": broken.id, "tenant": "acme", "reason": "failing", "url": shop.receiver.url("/broken"), "http_status": 404 })
+        ]
     );
     assert_eq!(shop.endpoint(&recovers)["failing_since_ms"], Value::Null);
     assert!(
         shop.endpoint(&recent)["failing_since_ms"].is_i64()
             && shop.endpoint(&recent)["state"] == "enabled"
     );
+}
+
+#[test]
+fn an_outage_has_one_notice_which_is_wrapped_once_and_erased_with_its_tenant() {
+    const FAILING: &str = "outboxd.endpoint.failing";
+    let shop = Shop::open(Stage::any(), "endpoints.warn_after = '1ms'");
+    let app =
+        format!("settings = {{ url = '{}', format = 'standard' }}", shop.receiver.url("/app"));
+    let manifest = format!("component = 'builtin:webhook'\ntopics = ['{FAILING}']\n{app}\n");
+    shop.write("app.toml", &(manifest + super::LOOPBACK));
+    shop.receiver.answer(|request| Answer::status(if request.path == "/app" { 200 } else { 404 }));
+    let acme = shop.add("acme", "/canary0123456789canary", "*");
+    let _relay = shop.stage.relay();
+
+    for count in 1..=2 {
+        shop.publish("users", "acme", &[]);
+        shop.wait_for_copy_states(&vec!["dead retry"; count]);
+    }
+
+    assert!(wait_for(PATIENCE, || !shop.at("/app").is_empty()));
+    let [notice] = &shop.messages(FAILING)[..] else { panic!("one notice") };
+    shop.stage.wait_until(notice["id"].as_str().unwrap(), "delivered");
+    let body = shop.at("/app")[0].json();
+    let url = shop.receiver.url("/[secret]");
+    let data = json!({ "endpoint_id": acme.id, "tenant": "acme", "url": url, "http_status": 404 });
+    assert_eq!((&body["type"], &body["data"]), (&json!(FAILING), &data));
+    assert_eq!(shop.endpoint(&acme)["state"], "enabled");
+
+    shop.outboxd("purge --tenant acme --yes");
+    assert!(shop.messages(FAILING).is_empty());
 }
 
 #[test]

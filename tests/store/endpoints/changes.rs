@@ -15,6 +15,7 @@ use outboxd_store::{
 };
 use serde_json::{Value, json};
 
+use super::config::configure;
 use super::{By, URL, add, new_endpoint, target, with_client};
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, lane, on_every_database, on_every_store,
@@ -23,6 +24,8 @@ use crate::backend::{
 const HOUR: Duration = Duration::from_secs(3600);
 
 on_every_store! {
+    a_new_config_ends_the_failures_and_the_same_one_changes_nothing
+    each_outage_has_one_notice
     an_update_changes_only_what_is_given
     only_an_attempt_reads_secrets_and_header_values
     the_previous_secret_signs_until_its_grace_period_ends
@@ -46,7 +49,7 @@ mod in_a_transaction {
 }
 
 fn new_url(url: &str) -> EndpointChange {
-    EndpointChange::Update { url: Some(url.into()), topics: None, headers: None }
+    EndpointChange::Update { url: Some(url.into()), topics: None, headers: None, config: None }
 }
 
 fn disable(reason: &str) -> EndpointChange {
@@ -99,6 +102,7 @@ async fn an_update_changes_only_what_is_given(store: TestStore) {
             url: None,
             topics: Some(vec!["b".into()]),
             headers: Some(BTreeMap::new()),
+            config: None,
         };
         by.change(&store, "Äcme", &id, &rest).await.unwrap();
 
@@ -106,7 +110,7 @@ async fn an_update_changes_only_what_is_given(store: TestStore) {
         assert_eq!((found.endpoint.topics, found.headers.len()), (vec!["b".to_owned()], 0));
         assert_eq!(
             (found.endpoint.url.as_str(), found.endpoint.revision),
-            ("https://acme.example/HOOKS", 2)
+            ("https://acme.example/HOOKS", 3)
         );
     }
 }
@@ -408,4 +412,45 @@ async fn an_application_cannot_reach_another_tenants_endpoint(store: TestStore) 
     }
 
     assert_eq!(target(&store, &id).await.endpoint, before);
+}
+
+async fn a_new_config_ends_the_failures_and_the_same_one_changes_nothing(store: TestStore) {
+    for by in By::all(&store) {
+        let id = add(&store, "acme").await;
+        let mut results = Vec::new();
+        for config in ["{}", r#"{"format": "a"}"#, r#"{"format": "a"}"#, r#"{"format": "A"}"#] {
+            let revision = target(&store, &id).await.endpoint.revision;
+            store.admin.record_endpoint_failure(&id, revision, "refused").await.unwrap();
+
+            by.change(&store, "acme", &id, &configure(config)).await.unwrap();
+
+            let found = target(&store, &id).await.endpoint;
+            results.push((found.revision - revision, found.failing_since_ms.is_some()));
+        }
+        assert_eq!(results, [(0, true), (1, false), (0, true), (1, false)], "{by:?}");
+    }
+}
+
+async fn each_outage_has_one_notice(store: TestStore) {
+    let id = add(&store, "acme").await;
+    let endpoints = &store.admin;
+    let notice = Draft { topic: "notice".into(), payload: "{}".into(), ..Draft::default() };
+    let notify = async |revision| {
+        endpoints.notify_of_failing_endpoint(&id, revision, &notice).await.unwrap()
+    };
+
+    for _ in 0..2 {
+        assert!(!notify(1).await, "it isn't failing");
+        endpoints.record_endpoint_failure(&id, 1, "refused").await.unwrap();
+        assert!(!target(&store, &id).await.has_failure_notice);
+        assert!(!notify(0).await, "the endpoint has changed");
+
+        let (first, second) = tokio::join!(notify(1), notify(1));
+
+        assert!(first != second && target(&store, &id).await.has_failure_notice);
+        endpoints.record_endpoint_success(&id, 1).await.unwrap();
+        // An outage is identified by the millisecond of its start.
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(endpoints.stats().await.unwrap()[0].pending, 2);
 }

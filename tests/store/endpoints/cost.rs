@@ -14,6 +14,8 @@ macro_rules! statement {
             ".sql"
         ))
         .replace("{endpoint_columns}", "url")
+        .replace("{secret_columns}", "secret")
+        .replace("{has_only_waited}", "0")
         .replace("{endpoints}", "outbox_endpoints")
         .replace("{now}", "0")
         .replace("{table}", "outbox")
@@ -66,7 +68,8 @@ async fn sqlite_searches_an_index_and_sorts_nothing() {
             .replace("?1", "'[]'")
             .replace("?2", "'f'")
             .replace("?3", "2")
-            .replace("?4", "'acme'");
+            .replace("?4", "'acme'")
+            .replace("?5", "1");
 
         let plan = lines(&store.options.url, &format!("explain query plan {select}"))
             .await

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{AttemptRecord, MessageId, Settlement, Transition};
+use outboxd_core::{AttemptRecord, MessageId, Reason, Settlement, Transition};
 use outboxd_fakes::Shortcuts as _;
-use outboxd_store::EndpointDelivery;
+use outboxd_store::{Deliveries, EndpointDelivery};
 
 use super::{block_after, is_memory, lines};
 use crate::backend::{
@@ -15,6 +15,7 @@ const COPIES: &str = "hooks/@endpoints";
 
 on_every_store! {
     an_endpoints_deliveries_show_their_last_attempts
+    the_failed_ones_are_dead_or_wait_for_a_retry
 }
 
 async fn copy(store: &TestStore, endpoint: &str, original: &str) -> MessageId {
@@ -67,7 +68,8 @@ async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
     store.publish_one(draft(TOPIC).key("ep_1")).await;
     store.publish_one(draft(COPIES).key("ep_1").headers(&[("outboxd-tenant", "ACME")])).await;
 
-    let all = store.admin.endpoint_deliveries("ep_1", "acme", None, 9).await.unwrap();
+    let all =
+        store.admin.endpoint_deliveries("ep_1", "acme", Deliveries::All, None, 9).await.unwrap();
 
     let expected = [
         "third|ü.paid|pending|0||||0|1",
@@ -84,7 +86,11 @@ async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
         3600
     );
     assert_eq!(
-        store.admin.endpoint_deliveries("ep_1", "acme", Some(waiting), 1).await.unwrap(),
+        store
+            .admin
+            .endpoint_deliveries("ep_1", "acme", Deliveries::All, Some(waiting), 1)
+            .await
+            .unwrap(),
         all[1..2]
     );
 
@@ -106,4 +112,23 @@ async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
             3
         );
     }
+}
+
+async fn the_failed_ones_are_dead_or_wait_for_a_retry(store: TestStore) {
+    let dead = |reason| Transition::Dead { reason, error: "no".into() };
+    for (original, transition) in [
+        ("delivered", Transition::Delivered),
+        ("dead", dead(Reason::Cancelled)),
+        ("discarded", dead(Reason::Discarded)),
+        ("retried", retry(Duration::from_secs(3600))),
+    ] {
+        copy(&store, "ep_1", original).await;
+        attempt(&store, transition, 500, "").await;
+    }
+    copy(&store, "ep_1", "new").await;
+
+    let failed = store.admin.endpoint_deliveries("ep_1", "acme", Deliveries::Failed, None, 9);
+
+    let originals = Vec::from_iter(failed.await.unwrap().into_iter().flat_map(|it| it.message_id));
+    assert_eq!(originals, ["retried", "dead"]);
 }

@@ -1,11 +1,13 @@
 //! Customers' webhook endpoints, and the helpers that their tests share.
 
 mod changes;
+mod config;
 mod cost;
 mod deliveries;
 mod privileges;
 mod revisions;
 mod rules;
+mod sealing;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,7 @@ use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     EndpointChange, EndpointTarget, NewEndpoint, OutboxError, StoreOptions, new_endpoint_secret,
 };
+use serde_json::value::RawValue;
 use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
 use crate::backend::TestStore;
@@ -83,7 +86,11 @@ impl By {
         let outbox = Outbox::of(store.options.table.clone());
         let tenant = outbox.endpoints(tenant);
         let changed = with_client!(store, true, |open| match change {
-            EndpointChange::Update { url, topics, headers } => {
+            EndpointChange::Update { config: Some(config), .. } =>
+                tenant
+                    .configure(open, id, &serde_json::from_str::<&RawValue>(config).unwrap())
+                    .await,
+            EndpointChange::Update { url, topics, headers, config: None } => {
                 let settings = url.iter().fold(Settings::new(), Settings::url);
                 let settings = headers
                     .iter()
@@ -122,6 +129,7 @@ fn new_endpoint(tenant: &str) -> NewEndpoint {
         topics,
         headers,
         secret: new_endpoint_secret(),
+        config: None,
     }
 }
 
@@ -132,6 +140,12 @@ pub async fn add(store: &TestStore, tenant: &str) -> String {
 async fn target(store: &TestStore, id: &str) -> EndpointTarget {
     let endpoints = store.outbox.endpoints();
     endpoints.endpoint_targets(&[id.to_owned()]).await.unwrap().pop().expect("the endpoint exists")
+}
+
+/// Writes a text as a string in SQL.
+fn literal(store: &TestStore, text: &str) -> String {
+    let text = if store.is_mysql() { text.replace('\\', "\\\\") } else { text.into() };
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// The first code block of the reference page after some text.

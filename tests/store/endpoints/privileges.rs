@@ -113,6 +113,7 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
                 url: Some("https://b.example".into()),
                 topics: None,
                 headers: None,
+                config: None,
             },
             EndpointChange::Rotate { secret: new_endpoint("acme").secret, grace: Duration::ZERO },
             EndpointChange::Disable { reason: "manual".into() },

@@ -8,7 +8,7 @@ use outboxd_core::{binary, endpoint_rules as rules};
 use outboxd_store::EndpointChange;
 use serde_json::{Value, json};
 
-use super::{By, PAGE, URL, add, block_after, lines, new_endpoint, target};
+use super::{By, PAGE, URL, add, block_after, lines, literal, new_endpoint, target};
 use crate::backend::{TestStore, on_every_database};
 
 on_every_database! {
@@ -117,11 +117,8 @@ fn cases() -> [(&'static str, Value, Value); 5] {
 async fn add_in_sql(store: &TestStore, at: usize, value: &Value) -> Option<String> {
     let mut arguments = [Some("acme".to_owned()), Some(URL.to_owned()), None, None, None];
     arguments[at] = Some(value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-    let literal = |text: String| match store.is_mysql() {
-        true => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
-        false => format!("'{}'", text.replace('\'', "''")),
-    };
-    let mut arguments = arguments.map(|text| text.map_or("null".into(), literal));
+    let mut arguments =
+        arguments.map(|text| text.map_or("null".into(), |text| literal(store, &text)));
     let call = match store.options.url.split(':').next() {
         Some("sqlite") => {
             "insert into outbox_endpoint_call (action, tenant, url, topics, headers, secret) values ('add', "
@@ -235,7 +232,15 @@ async fn a_change_is_checked_too(store: TestStore) {
         ),
     };
     for (sql, change) in [
-        (update, EndpointChange::Update { url: Some("x".into()), topics: None, headers: None }),
+        (
+            update,
+            EndpointChange::Update {
+                url: Some("x".into()),
+                topics: None,
+                headers: None,
+                config: None,
+            },
+        ),
         (
             rotate,
             EndpointChange::Rotate {

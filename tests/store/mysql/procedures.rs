@@ -15,6 +15,7 @@ const ALL: &[&str] = &[
     "outbox_cancel",
     "outbox_cancel_id",
     "outbox_endpoint_add",
+    "outbox_endpoint_configure",
     "outbox_endpoint_delete",
     "outbox_endpoint_disable",
     "outbox_endpoint_enable",
@@ -284,6 +285,8 @@ async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
     let old = OldOutbox::new().await;
     migrate_explicitly(&old.store.options).await.unwrap();
     let printed = print_migrations(&old.store.options, Printed::Statements).unwrap();
+    // The export starts with a temporary procedure.
+    let printed = printed.rsplit_once("outbox_upgrade").unwrap().1;
     let first = &printed
         [printed.find("create /*M! or replace */").unwrap()..printed.find("\nend;").unwrap()];
     let edit = format!(

@@ -128,6 +128,21 @@ impl Stage {
         self.replace_setting("lease = \"30s\"", &format!("lease = {lease:?}"));
     }
 
+    /// Sets `endpoint_keys` to the files with these names, and generates those that are missing.
+    pub fn endpoint_keys(&self, names: &[&str]) {
+        let files = names.iter().map(|name| {
+            let file = self.path().join(name);
+            if !file.exists() {
+                self.outboxd(&["endpoints", "generate-key", file.to_str().expect("UTF-8")]).ok();
+            }
+            format!("{{ file = {file:?} }}")
+        });
+        let setting = format!("endpoint_keys = [{}]\n", Vec::from_iter(files).join(", "));
+        let text = std::fs::read_to_string(self.config()).expect("the configuration is read");
+        let rest = &text[text.find("database = ").expect("the first of the other settings")..];
+        std::fs::write(self.config(), setting + rest).expect("the configuration is written");
+    }
+
     pub fn replace_setting(&self, old: &str, new: &str) {
         let config = std::fs::read_to_string(self.config()).expect("the configuration");
         std::fs::write(self.config(), config.replace(old, new))

@@ -11,14 +11,16 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::{Extension, Json};
-use outboxd_store::Endpoint;
+use outboxd_store::{Deliveries, Endpoint};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Admin;
 use crate::error::RequestError;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
+use crate::operations::catalog::{Catalog, CheckedConfig};
 use crate::operations::endpoints::{
     self, DeliveryPage, EndpointPage, IfChanged, Rotation, Update, parse_grace,
 };
@@ -111,16 +113,25 @@ pub async fn get_endpoint(RequestedEndpoint(endpoint): RequestedEndpoint) -> Jso
     Json(endpoint)
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct DeliveryFilter {
+    /// Only dead letters and deliveries that wait for a retry.
+    failed: Option<bool>,
+}
+
 /// List an endpoint's deliveries
-#[utoipa::path(get, path = "/endpoints/{id}/deliveries", tag = "endpoints", params(EndpointId, TenantCheck, Paging), responses((status = OK, description = "One page, newest first.", body = DeliveryPage)))]
+#[utoipa::path(get, path = "/endpoints/{id}/deliveries", tag = "endpoints", params(EndpointId, TenantCheck, DeliveryFilter, Paging), responses((status = OK, description = "One page, newest first.", body = DeliveryPage)))]
 pub async fn list_deliveries(
     State(admin): State<Admin>,
     RequestedEndpoint(endpoint): RequestedEndpoint,
+    filter: Result<Query<DeliveryFilter>, QueryRejection>,
     paging: Result<Query<Paging>, QueryRejection>,
 ) -> Result<Json<DeliveryPage>, RequestError> {
+    let which = if filter?.failed == Some(true) { Deliveries::Failed } else { Deliveries::All };
     let Query(paging) = paging?;
     let after = paging.after.as_deref().map(parse_id).transpose()?;
-    Ok(Json(endpoints::deliveries(&*admin.store, &endpoint, after, paging.limit()).await?))
+    Ok(Json(endpoints::deliveries(&*admin.store, &endpoint, which, after, paging.limit()).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -133,8 +144,19 @@ pub struct AddEndpointRequest {
     topics: Option<Vec<String>>,
     /// Extra headers for each request.
     headers: Option<BTreeMap<String, String>>,
+    /// Its filter and format, as in `{"filter": {"payload.region": ["eu"]}, "format": "slack"}`.
+    #[schema(value_type = Option<Object>)]
+    config: Option<Box<RawValue>>,
     /// An existing `whsec_…` secret to import. By default, one is generated.
     secret: Option<String>,
+}
+
+fn checked(
+    admin: &Admin,
+    config: Option<Box<RawValue>>,
+) -> Result<Option<CheckedConfig>, RequestError> {
+    let check = |json: Box<RawValue>| CheckedConfig::new(json.get(), &admin.handlers.routing());
+    Ok(config.map(check).transpose()?)
 }
 
 /// An endpoint's secret. No later request returns it.
@@ -151,8 +173,8 @@ pub async fn add_endpoint(
     Extension(operator): Extension<Person>,
     request: Body<AddEndpointRequest>,
 ) -> Result<Json<EndpointSecret>, RequestError> {
-    let Json(AddEndpointRequest { tenant, url, topics, headers, secret }) = request?;
-    let fields = Update { url: Some(url), topics, headers };
+    let Json(AddEndpointRequest { tenant, url, topics, headers, config, secret }) = request?;
+    let fields = Update { url: Some(url), topics, headers, config: checked(&admin, config)? };
     let (id, secret) = endpoints::add(&*admin.store, &operator, &tenant, fields, secret).await?;
     Ok(Json(EndpointSecret { id, secret }))
 }
@@ -166,6 +188,9 @@ pub struct UpdateEndpointRequest {
     topics: Option<Vec<String>>,
     /// Replaces all extra headers.
     headers: Option<BTreeMap<String, String>>,
+    /// Replaces both the filter and the format. `{}` removes them.
+    #[schema(value_type = Option<Object>)]
+    config: Option<Box<RawValue>>,
 }
 
 /// Update an endpoint
@@ -176,12 +201,12 @@ pub async fn update_endpoint(
     RequestedEndpoint(endpoint): RequestedEndpoint,
     request: Body<UpdateEndpointRequest>,
 ) -> Result<Json<Endpoint>, RequestError> {
-    let Json(UpdateEndpointRequest { url, topics, headers }) = request?;
+    let Json(UpdateEndpointRequest { url, topics, headers, config }) = request?;
     endpoints::update(
         &*admin.store,
         &operator,
         &endpoint,
-        Update { url, topics, headers },
+        Update { url, topics, headers, config: checked(&admin, config)? },
         IfChanged::Apply,
     )
     .await?;
@@ -318,15 +343,39 @@ pub struct TestEvent {
     message_id: String,
 }
 
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TestEndpointRequest {
+    /// Sends the catalog's example of this type. The default is `outboxd.endpoint.test`.
+    #[serde(rename = "type")]
+    event_type: Option<String>,
+}
+
 /// Send a test event to an endpoint
-#[utoipa::path(post, path = "/endpoints/{id}/test", tag = "endpoints", params(EndpointId, TenantCheck), request_body = EmptyRequest, responses((status = OK, description = "The event is published.", body = TestEvent)))]
+#[utoipa::path(post, path = "/endpoints/{id}/test", tag = "endpoints", params(EndpointId, TenantCheck), request_body = TestEndpointRequest, responses((status = OK, description = "The event is published.", body = TestEvent)))]
 pub async fn test_endpoint(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
     RequestedEndpoint(endpoint): RequestedEndpoint,
-    request: Body<EmptyRequest>,
+    request: Body<TestEndpointRequest>,
 ) -> Result<Json<TestEvent>, RequestError> {
-    let Json(EmptyRequest {}) = request?;
-    let id = endpoints::send_test_event(&*admin.store, &operator, &endpoint).await?;
+    let Json(TestEndpointRequest { event_type }) = request?;
+    let plugins = admin.handlers.routing();
+    let id = endpoints::send_test_event(
+        &*admin.store,
+        &operator,
+        &endpoint,
+        event_type.as_deref(),
+        &plugins,
+    )
+    .await?;
     Ok(Json(TestEvent { message_id: id.to_string() }))
+}
+
+/// Get the catalog
+///
+/// It lists the event types and the formats that an endpoint can choose.
+#[utoipa::path(get, path = "/catalog", tag = "endpoints", responses((status = OK, description = "The catalog.", body = Catalog)))]
+pub async fn get_catalog(State(admin): State<Admin>) -> Json<Catalog> {
+    Json(Catalog::of(&admin.handlers.routing()))
 }

@@ -70,6 +70,7 @@ fn api() -> OpenApiRouter<Admin> {
         routes!(endpoints::enable_endpoint),
         routes!(endpoints::delete_endpoint),
         routes!(endpoints::test_endpoint),
+        routes!(endpoints::get_catalog),
         routes!(get_openapi),
     ];
     let api = routes

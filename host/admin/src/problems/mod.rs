@@ -12,7 +12,7 @@ use outboxd_base::plugins::Plugins;
 use outboxd_base::problems::Reports;
 use outboxd_brokers::Brokers;
 use outboxd_core::CopyTopic;
-use outboxd_core::{ENDPOINT_DISABLED_TOPIC, Order, Routing, endpoint_topic};
+use outboxd_core::{ENDPOINT_NOTICE_TOPICS, Order, Routing, endpoint_topic};
 use outboxd_plugin::PluginInfo;
 use outboxd_store::{Fact, Listening, TopicStats};
 
@@ -36,7 +36,7 @@ fn topic_facts(admin: &Admin, plugins: &[Routing], topic: &str) -> TopicFacts {
             is_unrouted: true,
             is_orphaned: matches!(CopyTopic::parse(topic), Some(CopyTopic::Subscriber { name, original })
                 if admin.handlers.route(original).is_some() && plugins.iter().all(|plugin| plugin.plugin != name)),
-            is_optional: gets_dead_letter_events || topic == ENDPOINT_DISABLED_TOPIC,
+            is_optional: gets_dead_letter_events || ENDPOINT_NOTICE_TOPICS.contains(&topic),
             progress: waits.progress(topic),
             ..TopicFacts::default()
         };

@@ -48,10 +48,10 @@ pub struct RelayProblem {
 impl RelayProblem {
     /// A part of the relay that fails is a ticket. If that stops messages, their topic pages.
     pub(crate) fn new(kind: &'static str, message: impl Into<String>) -> Self {
-        let stops_everything = matches!(kind, "database" | "stopped");
+        let stops_delivery = matches!(kind, "database" | "stopped" | "endpoint-keys");
         RelayProblem {
             kind,
-            severity: if stops_everything { Severity::Page } else { Severity::Ticket },
+            severity: if stops_delivery { Severity::Page } else { Severity::Ticket },
             outbox: None,
             plugin: None,
             topic: None,
@@ -79,6 +79,7 @@ fn next_step(kind: &str) -> &'static str {
         "plugin" | "plugin-folder" => "See the details with \"outboxd plugin list\".",
         "snapshot" | "row-locks" => "End the transaction that was left open.",
         "memory" => "Give the relay more memory, or find the plugin whose calls hang.",
+        "endpoint-keys" => "Add the key to endpoint_keys, and restart the relay.",
         "configuration" => "Correct outboxd.toml, and reload or restart the relay.",
         "internal" => "Restart the relay, and report the error in its log.",
         _ => "Read the relay's log, and run \"outboxd doctor\".",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use outboxd_core::MessageId;
-use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, MessageDetail};
+use outboxd_store::{Deliveries, Endpoint, EndpointDelivery, EndpointState, MessageDetail};
 
 use super::attempts::{attempt, preformatted_fact};
 use super::context::{filter_fields, post_form, relative, url};
@@ -45,7 +45,8 @@ pub async fn success_rate_and_log(
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
-    let newest = endpoints::deliveries(store, endpoint, None, SUCCESS_RATE_SAMPLE).await?;
+    let newest =
+        endpoints::deliveries(store, endpoint, Deliveries::All, None, SUCCESS_RATE_SAMPLE).await?;
     let rate = success_rate(&newest.deliveries);
     let heading = html! { h2 { "Webhooks, newest first" } (filter_form(path, fields, input)) };
     if input.is_rejected() {
@@ -104,7 +105,8 @@ async fn find_page(
 ) -> Result<LogPage, RequestError> {
     let store = &*admin.store;
     if terms.is_empty() {
-        let page = endpoints::deliveries(store, endpoint, after, PAGE_SIZE as u32).await?;
+        let page = endpoints::deliveries(store, endpoint, Deliveries::All, after, PAGE_SIZE as u32)
+            .await?;
         let ids = page.deliveries.into_iter().map(|delivery| delivery.id).collect();
         return Ok(LogPage { ids, next: page.next, search_extent: None });
     }
@@ -125,7 +127,7 @@ fn success_rate(newest: &[EndpointDelivery]) -> Markup {
     let delivered = newest.iter().filter(|delivery| delivery.status == "delivered").count() as u64;
     let has_failed = |delivery: &EndpointDelivery| match delivery.status.as_str() {
         "delivered" => false,
-        "dead" => true,
+        "dead" => delivery.reason.as_deref() != Some(outboxd_core::Reason::Discarded.as_str()),
         // An unfinished webhook has a reason once an attempt has failed, or if it is held back.
         _ => {
             delivery.reason.is_some()

@@ -11,6 +11,7 @@ use super::frame::{Page, PageResult};
 use super::layout::{escape_path_segment, hidden, link, text, timestamp};
 use super::{deliveries, filters, notice, plugins, waits};
 use crate::Admin;
+use crate::operations::catalog::{Catalog, config_parts};
 use crate::operations::{endpoints, keys};
 use crate::query::Fields;
 
@@ -29,12 +30,19 @@ pub async fn show(
     let (rate, log) =
         deliveries::success_rate_and_log(&admin, &endpoint, &page_path, &fields, &input).await?;
     let obstacles = obstacles(&admin, &endpoint).await?;
+    let event_types = Catalog::of(&admin.handlers.routing()).event_types;
     let buttons = html! {
         (hidden("id", &endpoint.id))
         (super::endpoint_forms::version_field(&endpoint))
         (hidden("back", &page_path))
         @if endpoint.state == EndpointState::Enabled {
             a.button href=(url(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))]))) { "Replay…" }
+            @if !event_types.is_empty() {
+                select name="type" aria-label="Type of the test event" {
+                    option value="" { (endpoint_rules::TEST_TOPIC) }
+                    @for event_type in &event_types { option value=(event_type.name) { (text(&event_type.name, 255)) } }
+                }
+            }
             button formaction=(url("/do/endpoints/test")) { "Send a test event" }
             button.harsh formaction=(url("/do/endpoints/disable")) { "Disable" }
         } @else {
@@ -52,6 +60,7 @@ pub async fn show(
         section #live-facts .panel.pad aria-label="Details" { (facts(&endpoint, rate)) }
         div.actions {
             a.button href=(form_link("/confirm/endpoints/update")) { "Edit…" }
+            a.button href=(form_link("/confirm/endpoints/configure")) { "Filter and format…" }
             a.button href=(form_link("/confirm/endpoints/rotate")) { "Rotate the secret…" }
             a.button.harsh href=(form_link("/confirm/endpoints/delete")) { "Delete…" }
         }
@@ -118,6 +127,7 @@ pub fn health_tag(endpoint: &Endpoint) -> Markup {
 }
 
 fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
+    let (filter, format) = config_parts(&endpoint.config);
     let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
@@ -126,6 +136,8 @@ fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
             dt { "tenant" } dd { a href=(url(link("/endpoints", &[("tenant", Some(&endpoint.tenant))]))) { (text(&endpoint.tenant, 255)) } }
             dt { "URL" } dd { code { (text(&endpoint.url, 2100)) } }
             dt { "topics" } dd { (text(&endpoint.topics.join(", "), 4000)) }
+            @if !filter.is_empty() { dt { "filter" } dd { code { (text(&filter, 4000)) } } }
+            @if !format.is_empty() { dt { "format" } dd { (text(&format, 100)) } }
             @if !endpoint.header_names.is_empty() { dt { "headers" } dd { (text(&endpoint.header_names.join(", "), 2100)) } }
             (time_fact("disabled", endpoint.disabled_at_ms))
             (time_fact("failing since", endpoint.failing_since_ms))

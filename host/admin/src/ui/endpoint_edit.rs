@@ -22,7 +22,7 @@ use super::endpoint::path;
 use super::endpoint_forms::{named_in, subject};
 use super::frame::{ErrorPage, Page, PageResult};
 use super::layout::hidden;
-use super::{endpoint_secret, notice};
+use super::{endpoint_config, endpoint_secret, notice};
 use crate::Admin;
 use crate::error::RequestError;
 use crate::form::{Input, Mistake};
@@ -42,6 +42,7 @@ pub fn add_form(tenant: &str, input: &Input) -> Markup {
         (input.line("URL", "url", "", "https://acme.example/hooks"))
         (input.area("Topics, one per line", "topics", input.value("topics", "*"), 2))
         (new_header_row(input))
+        (endpoint_config::inputs(input, "", ""))
         (input.password("Secret to import", "secret", "optional"))
         button.primary { "Add" }
         (input.form_error())
@@ -81,7 +82,9 @@ async fn save_new(
     let headers = BTreeMap::from_iter(new_header(fields)?);
     let secret = fields.trimmed("secret");
     secret.map_or(Ok(()), rules::check_secret).map_err(Mistake::invalid("secret"))?;
-    let new = Update { url: Some(url.into()), topics: Some(topics), headers: Some(headers) };
+    let config = Some(endpoint_config::entered(admin, fields)?);
+    let new =
+        Update { url: Some(url.into()), topics: Some(topics), headers: Some(headers), config };
     Ok(endpoints::add(&*admin.store, operator, tenant, new, secret.map(Into::into)).await?)
 }
 
@@ -151,7 +154,7 @@ async fn save_edits(
     } else {
         Some(endpoints::edited_headers(store, endpoint, url, edits).await.map_err(blame)?)
     };
-    let update = Update { url: url.map(Into::into), topics, headers };
+    let update = Update { url: url.map(Into::into), topics, headers, config: None };
     endpoints::update(store, operator, endpoint, update, IfChanged::Refuse).await.map_err(blame)?;
     Ok(Changed::Yes)
 }

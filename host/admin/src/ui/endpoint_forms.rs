@@ -152,7 +152,9 @@ pub async fn act(
             done("delete")
         }
         EndpointAction::Test => {
-            endpoints::send_test_event(store, &operator, &endpoint).await?;
+            let plugins = admin.handlers.routing();
+            endpoints::send_test_event(store, &operator, &endpoint, fields.get("type"), &plugins)
+                .await?;
             done("test")
         }
     })

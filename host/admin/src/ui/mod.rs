@@ -14,6 +14,7 @@ mod deliveries;
 mod dry_run;
 mod email;
 mod endpoint;
+mod endpoint_config;
 mod endpoint_edit;
 mod endpoint_forms;
 mod endpoint_secret;
@@ -78,6 +79,7 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/confirm/skip", get(skip::show).post(skip::ask))
         .route("/confirm/repair", get(repair::show))
         .route("/confirm/endpoints/update", get(endpoint_edit::show))
+        .route("/confirm/endpoints/configure", get(endpoint_config::show))
         .route("/confirm/endpoints/rotate", get(endpoint_secret::confirm_rotation))
         .route("/confirm/endpoints/delete", get(endpoint_forms::confirm_deletion))
         .route("/do/messages/redrive", action(forms::act_on_messages, Action::Redrive))
@@ -94,6 +96,7 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/do/keys/resume-key", action(forms::act_on_keys, KeyAction::ResumeKey))
         .route("/do/endpoints/add", action(endpoint_edit::add, ()))
         .route("/do/endpoints/update", action(endpoint_edit::update, ()))
+        .route("/do/endpoints/configure", action(endpoint_config::configure, ()))
         .route("/do/endpoints/rotate", action(endpoint_secret::rotate, ()))
         .route("/do/endpoints/disable", action(endpoint_forms::act, EndpointAction::Disable))
         .route("/do/endpoints/enable", action(endpoint_forms::act, EndpointAction::Enable))

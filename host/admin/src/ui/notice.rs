@@ -160,7 +160,7 @@ impl Notice {
                 format!("The endpoint is enabled. Messages to resend: {count}.")
             }
             (DoneAction::ResendOne, 0) => {
-                "Nothing was resent: the webhook is already on its way, or was deleted.".to_owned()
+                "Nothing was resent: the webhook is already on its way or was deleted, or the endpoint's topics or filter no longer match it.".to_owned()
             }
             (DoneAction::ResendOne, _) => "The webhook will be sent again.".to_owned(),
             (DoneAction::PausePlugin, 0) => "The plugin was already paused.".to_owned(),

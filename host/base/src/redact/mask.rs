@@ -31,6 +31,11 @@ pub fn endpoint_url(url: &str) -> Cow<'_, str> {
     apply_masks(url, &Vec::from_iter(ranges))
 }
 
+/// Returns a customer's URL as operators see it, and as a sealed endpoint stores it.
+pub fn masked_endpoint_url(url: &str) -> String {
+    text_with_urls(&endpoint_url(url)).into_owned()
+}
+
 /// Like [`text_with_urls`], and also redacts JSON fields such as `access_token`. For data that a
 /// plugin stored verbatim.
 pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {

@@ -28,7 +28,7 @@ mod uses;
 mod values;
 
 pub use configured::configure;
-pub use mask::{endpoint_url, stored_by_plugin, text, text_with_urls};
+pub use mask::{endpoint_url, masked_endpoint_url, stored_by_plugin, text, text_with_urls};
 pub use patterns::MASK;
 pub use redactor::{Redactor, settings_credentials};
 pub use values::Values;

@@ -11,7 +11,7 @@ use outboxd_core::{ends_with_word, is_credential_name, is_credential_parameter, 
 use super::values::{BYTES_MIN, WINDOW};
 
 /// The text that replaces each credential.
-pub const MASK: &str = "[secret]";
+pub const MASK: &str = outboxd_core::endpoint_rules::MASK;
 /// The length of an MD5 digest in hex, which is the shortest signature in use.
 const SIGNATURE_BYTES_MIN: usize = 32;
 /// Longer text before a `=` or `:` is not a name. Bytes.

@@ -120,6 +120,24 @@ impl Reader {
         self.table(key).unwrap_or_else(|| self.open(key, Rc::default()))
     }
 
+    /// Opens each table of the list `key`. An error doesn't quote the list, which may hold secrets.
+    pub fn tables(&self, key: &str) -> Vec<Reader> {
+        self.skip(key);
+        let Some(entry) = self.node.entries.get(key) else { return Vec::new() };
+        let open = |(number, item): (usize, &Value)| match item {
+            Value::Table(node) => Some(self.open(&format!("{key}[{number}]"), node.clone())),
+            _ => None,
+        };
+        let tables = match &entry.value {
+            Value::List(items) => (1..).zip(items).map(open).collect(),
+            _ => None,
+        };
+        tables.unwrap_or_else(|| {
+            self.error(key, r#"must be a list of tables, as in [{ file = "PATH" }]"#);
+            Vec::new()
+        })
+    }
+
     /// Returns the reader of a nested table, and remembers the table so that `finish` checks its
     /// keys.
     fn open(&self, key: &str, node: Rc<Node>) -> Reader {

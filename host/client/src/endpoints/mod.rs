@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use outboxd_core::endpoint_rules as rules;
+use outboxd_core::{EndpointConfig, endpoint_rules as rules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::Transaction;
@@ -37,7 +37,7 @@ use crate::{Outbox, OutboxDatabase, PublishError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EndpointError {
-    /// The URL, topics, headers or secret break a rule, or the endpoint's state or the tenant's
+    /// A setting, the config or the secret breaks a rule, or the endpoint's state or the tenant's
     /// limit forbids the change. The text quotes no value, so you can show it to your customer.
     #[error("{0}")]
     Invalid(String),
@@ -78,7 +78,11 @@ pub struct Endpoint {
     pub id: String,
     pub url: String,
     pub topics: Vec<String>,
+    /// Once the endpoint is sealed, `[secret]` stands for each value, and for any credential in
+    /// `url`.
     pub headers: BTreeMap<String, String>,
+    /// An object with its `filter` and its `format`.
+    pub config: Value,
     pub state: EndpointState,
     pub disabled_at_ms: Option<i64>,
     pub disabled_reason: Option<String>,
@@ -175,6 +179,22 @@ impl Endpoints<'_> {
         settings: Settings,
     ) -> Result<(), EndpointError> {
         self.call(transaction, "update", Some(id), settings.into_arguments()?).await.map(drop)
+    }
+
+    /// Replaces the endpoint's filter and format, as in
+    /// `json!({"filter": {"payload.region": "eu"}, "format": "slack"})`.
+    pub async fn configure<DB: OutboxDatabase>(
+        self,
+        transaction: &mut Transaction<'_, DB>,
+        id: &str,
+        config: &(impl Serialize + Sync),
+    ) -> Result<(), EndpointError> {
+        // What isn't JSON becomes an empty text, so that the check rejects it.
+        let config = serde_json::to_string(config).unwrap_or_default();
+        EndpointConfig::check(&config).map_err(EndpointError::Invalid)?;
+        self.call(transaction, "configure", Some(id), vec![("config", Some(config))])
+            .await
+            .map(drop)
     }
 
     /// Replaces the secret with a new or imported one, and returns it. During `grace`, requests are
@@ -308,6 +328,7 @@ fn classify_error(error: PublishError) -> EndpointError {
         text @ (rules::TOO_MANY | rules::TEST_WHILE_DISABLED) => {
             EndpointError::Invalid(text.into())
         }
+        text if text.starts_with("invalid endpoint ") => EndpointError::Invalid(text.into()),
         text if text.starts_with("endpoint not found") => EndpointError::NotFound,
         _ => error.into(),
     }
@@ -316,10 +337,13 @@ fn classify_error(error: PublishError) -> EndpointError {
 fn parse_endpoint(row: &str) -> serde_json::Result<Endpoint> {
     let mut row: Value = serde_json::from_str(row)?;
     // MySQL and SQLite can return these fields as strings that contain JSON.
-    for name in ["topics", "headers"] {
+    for name in ["topics", "headers", "config"] {
         if let Some(text) = row[name].as_str() {
             row[name] = serde_json::from_str(text)?;
         }
+    }
+    if row["config"].is_null() {
+        row["config"] = Value::Object(serde_json::Map::new());
     }
     serde_json::from_value(row)
 }

@@ -54,7 +54,7 @@ impl CallsEndpoints for Postgres {
             "topics" => {
                 format!("case when ${n}::text is not null then array(select json_array_elements_text(${n}::json)) end")
             }
-            "headers" => format!("${n}::text::jsonb"),
+            "headers" | "config" => format!("${n}::text::jsonb"),
             "grace_ms" => format!("${n}::text::bigint * interval '1 millisecond'"),
             _ => format!("${n}::text"),
         });
@@ -183,7 +183,8 @@ impl Call {
 /// Returns the arguments of the SQL function that builds an endpoint's JSON object.
 /// `in_milliseconds` converts a time column.
 fn json_fields(in_milliseconds: impl Fn(&str) -> String) -> String {
-    let texts = ["id", "url", "topics", "headers", "state", "disabled_reason", "last_error"];
+    let texts =
+        ["id", "url", "topics", "headers", "config", "state", "disabled_reason", "last_error"];
     let times = ["disabled_at", "failing_since", "previous_secret_expires_at", "created_at"];
     let texts = texts.map(|name| format!("'{name}', {name}"));
     let times = times.map(|name| format!("'{name}_ms', {}", in_milliseconds(name)));

@@ -12,14 +12,15 @@ use crate::{CopyTopic, Draft, ERROR_BYTES_MAX, EndpointCopy, Message, Reason, sa
 /// Builds the event about `message`, to be published to `topic`. `error` must already be redacted.
 ///
 /// Returns `None` if the message is itself a dead-letter event or descends from one. Otherwise a
-/// failing handler of these events would cause an endless loop.
+/// failing handler of these events would cause an endless loop. A discarded message has no event
+/// either, since it has not failed.
 pub fn dead_letter_event(
     topic: &str,
     message: &Message,
     reason: Reason,
     error: &str,
 ) -> Option<Draft> {
-    if has_header(message, DEAD_LETTER_HEADER) {
+    if has_header(message, DEAD_LETTER_HEADER) || reason == Reason::Discarded {
         return None;
     }
     let id = message.id.to_string();

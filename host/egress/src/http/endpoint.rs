@@ -14,6 +14,7 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Request, Uri};
 use ipnet::IpNet;
 use outboxd_base::endpoints::Recipient;
+use outboxd_core::endpoint_rules::TEST_HEADER;
 use outboxd_core::{Contact, ENDPOINT_URL, safe_text};
 use secrecy::SecretString;
 
@@ -142,6 +143,9 @@ impl CallEgress {
         let id = self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default();
         let timestamp =
             SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
+        if self.claim.as_ref().is_some_and(|claim| claim.message.header(TEST_HEADER).is_some()) {
+            head.headers.insert("webhook-test", HeaderValue::from_static("true"));
+        }
         static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
         // Sign in the standard format, and also in the manifest's own if it has one.
         for format in [&*STANDARD].into_iter().chain(&self.gateway.endpoint_signature) {

@@ -10,7 +10,7 @@ use http::HeaderName;
 use outboxd_core::endpoint_rules::SECRET_PREFIX;
 use secrecy::{ExposeSecret as _, SecretString};
 
-use crate::secrets::{WrongKind, mac, webhook_hmac_sha256};
+use crate::secrets::{WrongKind, ed25519, mac, webhook_hmac_sha256};
 
 /// A string with placeholders, such as `{timestamp}.{body}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,14 +128,26 @@ impl SignatureFormat {
             let digits = if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) };
             format!("{}{digits}", self.prefix)
         };
-        let (current_secret, previous_secrets) = secrets.split_first().ok_or(WrongKind)?;
-        let mut signatures = encode(mac_with(current_secret)?);
-        if let Some(separator) = &self.separator {
-            for previous_mac in previous_secrets.iter().filter_map(|secret| mac_with(secret).ok()) {
-                signatures.push_str(separator);
-                signatures.push_str(&encode(previous_mac));
+        // Only the notation of Standard Webhooks can express an Ed25519 signature.
+        let is_standard = self.prefix == "v1," && !self.is_hex;
+        let sign_with = |secret: &SecretString| {
+            let is_private_key = secret.expose_secret().starts_with("whsk_");
+            match is_private_key.then(|| ed25519(secret, &content)) {
+                Some(Ok(signature)) => {
+                    Ok(is_standard.then(|| format!("v1a,{}", STANDARD.encode(signature))))
+                }
+                _ => mac_with(secret).map(|mac| Some(encode(mac))),
             }
+        };
+        let (current_secret, previous_secrets) = secrets.split_first().ok_or(WrongKind)?;
+        let mut signatures = Vec::from_iter(sign_with(current_secret)?);
+        if self.separator.is_some() {
+            signatures.extend(previous_secrets.iter().filter_map(|secret| sign_with(secret).ok()?));
         }
+        if signatures.is_empty() {
+            return Ok(Vec::new());
+        }
+        let signatures = signatures.join(self.separator.as_deref().unwrap_or_default());
         Ok(self
             .headers
             .iter()
@@ -167,6 +179,17 @@ mod tests {
         assert_eq!(signed(&["whsec_bmV3", SECRET]).unwrap().split(' ').nth(1), Some(SIGNATURE));
         assert_eq!(signed(&[SECRET, ""]).unwrap(), SIGNATURE);
         assert_eq!([signed(&[]), signed(&["", SECRET])], [Err(WrongKind), Err(WrongKind)]);
+    }
+
+    #[test]
+    fn an_ed25519_key_signs_as_it_does_for_a_fixed_url() {
+        let key = format!("whsk_{}", STANDARD.encode([7; 64]));
+        let content = br#"msg_p5jXN8AQM9LWM0D4loKWxJek.1614265330.{"test": 2432232314}"#;
+        let expected = crate::secrets::webhook_signatures(&key.as_str().into(), content).join(" ");
+
+        assert!(expected.starts_with("v1a,"));
+        assert_eq!(signed(&[&key]).unwrap(), expected);
+        assert_eq!(signed(&[SECRET, &key]).unwrap(), format!("{SIGNATURE} {expected}"));
     }
 
     #[test]

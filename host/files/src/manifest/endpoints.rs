@@ -1,11 +1,13 @@
 //! Parses a manifest's `endpoints`, which makes a plugin deliver to the endpoints in the outbox's
 //! database.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::{
-    ENDPOINT_URL, EndpointPolicy, OnDead, Order, TenantSource, TopicPattern, endpoint_topic,
+    Catalog, ENDPOINT_URL, EndpointConfig, EndpointPolicy, OnDead, Order, TenantSource,
+    TopicPattern, endpoint_topic,
 };
 use outboxd_egress::HostPattern;
 
@@ -13,6 +15,12 @@ use super::{Ceiling, Manifest, grants};
 
 /// Long enough for an outage over a long weekend.
 const DISABLE_AFTER_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
+
+const WARN_AFTER_DEFAULT: Duration = Duration::from_secs(24 * 3600);
+
+/// The formats of `builtin:webhook`.
+const WEBHOOK_FORMATS: [&str; 3] = ["payload", "standard", SLACK];
+const SLACK: &str = "slack";
 
 /// The default number of concurrent calls per endpoint.
 const PER_ENDPOINT_DEFAULT: u32 = 4;
@@ -28,7 +36,61 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
             r#"must say where a message names its tenant: "{header.NAME}" or "{key}""#,
         );
     }
-    Some(EndpointPolicy { tenant: tenant?, disable_after })
+    let warn_after = table.duration_or_never("warn_after");
+    if warn_after.flatten().zip(disable_after).is_some_and(|(warn, disable)| warn >= disable) {
+        table.error("warn_after", "must be shorter than endpoints.disable_after");
+    }
+    let catalog_file = table.string("catalog");
+    if catalog_file.as_deref().is_some_and(|name| !crate::catalog::is_file_name(name)) {
+        table.error("catalog", r#"must name a file beside the manifest, such as "events.json""#);
+    }
+    let formats = table.strings("formats").unwrap_or_default();
+    let is_webhook = reader.string("component").as_deref() == Some("builtin:webhook");
+    for name in &formats {
+        let why = match name.as_str() {
+            name if !EndpointConfig::is_format_name(name) => {
+                r#"is not a name of 1 to 64 letters, digits, ".", "_" and "-""#
+            }
+            name if is_webhook && !WEBHOOK_FORMATS.contains(&name) => {
+                "needs your own handler; builtin:webhook knows payload, standard and slack"
+            }
+            SLACK if is_webhook && catalog_file.is_none() => {
+                "sends each event's summary; name the file with those in endpoints.catalog"
+            }
+            _ => continue,
+        };
+        table.error("formats", format!("{name:?} {why}"));
+    }
+    Some(EndpointPolicy {
+        tenant: tenant?,
+        disable_after,
+        warn_after: warn_after.unwrap_or(Some(WARN_AFTER_DEFAULT)),
+        formats,
+        catalog_file,
+        catalog: Arc::default(),
+    })
+}
+
+impl Manifest {
+    /// Adds the catalog that the manifest names. `text` is that file, if it exists.
+    pub fn with_catalog(mut self, text: Option<&str>) -> Result<Manifest, String> {
+        let is_webhook = self.is_built_in("webhook");
+        let Some(policy) = &mut self.endpoints else { return Ok(self) };
+        let Some(file) = &policy.catalog_file else { return Ok(self) };
+        let text = text.ok_or_else(|| {
+            format!("endpoints.catalog names {file:?}, but no such file is beside the manifest")
+        })?;
+        let catalog = Catalog::parse(outboxd_base::input::without_bom(text))
+            .map_err(|why| format!("{file}: {why}"))?;
+        if is_webhook
+            && policy.formats.iter().any(|name| name == SLACK)
+            && let Some((name, _)) = catalog.0.iter().find(|(_, entry)| entry.summary.is_none())
+        {
+            return Err(format!("{file}: {name:?} needs a summary, which the format slack sends"));
+        }
+        policy.catalog = Arc::new(catalog);
+        Ok(self)
+    }
 }
 
 /// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts
@@ -154,6 +216,10 @@ mod tests {
                 "endpoints.tenant = \"{key}\"\ngrants.endpoints.private_networks = [\"100.64.0.0/24\"]",
                 "is not allowed by",
             ),
+            ("endpoints = { tenant = '{key}', formats = ['teams'] }", "needs your own handler"),
+            ("endpoints = { tenant = '{key}', formats = ['slack'] }", "endpoints.catalog"),
+            ("endpoints = { tenant = '{key}', catalog = '../a.json' }", "beside the manifest"),
+            ("endpoints = { tenant = '{key}', warn_after = '5d' }", "must be shorter"),
             ("endpoints = {}", "endpoints.tenant: must say where"),
             ("endpoints.tenant = \"tenant\"", "endpoints.tenant: must say where"),
             (

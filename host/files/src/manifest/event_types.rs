@@ -44,7 +44,8 @@ pub(super) fn add_setting(
 ) {
     let format = settings.get("format").map_or("", String::as_str);
     let has_type = match reader.string("component").as_deref() {
-        Some("builtin:webhook") => format == "standard",
+        // An endpoint may choose that format.
+        Some("builtin:webhook") => format == "standard" || reader.has("endpoints"),
         Some("builtin:broker") => format.starts_with("cloudevents"),
         _ => false,
     };

@@ -158,6 +158,8 @@ impl Manifest {
             subscriptions: self.subscriptions.clone(),
             tenant: self.endpoints.as_ref().map(|policy| policy.tenant.clone()),
             event_types: self.event_types.clone(),
+            formats: self.endpoints.as_ref().map(|it| it.formats.clone()).unwrap_or_default(),
+            catalog: self.endpoints.as_ref().map(|it| it.catalog.clone()).unwrap_or_default(),
         }
     }
 

@@ -27,6 +27,10 @@ pub struct Candidate {
     pub has_result: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
+    /// It is a webhook that its endpoint no longer receives. `choices.rs` sets this and the next.
+    pub is_unwanted: bool,
+    /// For an original, the plugins through which the replay's endpoint receives it.
+    pub wanted_through: Vec<String>,
 }
 
 impl Candidate {
@@ -52,6 +56,8 @@ impl Candidate {
                 is_in_doubt: is_in_doubt(&summary),
                 has_result: summary.attempts > 0 && summary.lapses == 0,
                 was_copied: last.is_some_and(|last| last.digest.is_none()),
+                is_unwanted: false,
+                wanted_through: Vec::new(),
                 topic: summary.topic,
                 key: summary.key,
             })

@@ -10,6 +10,7 @@
 //! once.
 
 mod candidate;
+mod choices;
 mod recipient;
 mod select;
 

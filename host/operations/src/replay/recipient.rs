@@ -9,9 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
-use outboxd_core::{
-    EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants_event,
-};
+use outboxd_core::{EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource};
 use outboxd_store::{Endpoint, EndpointState, NewCopy, Search};
 use sha2::{Digest as _, Sha256};
 
@@ -89,23 +87,6 @@ impl Recipient {
         }
     }
 
-    /// Returns whether an endpoint's patterns still match the topic or the event type of one of its
-    /// copies. For a subscriber, it is always true.
-    pub fn still_wants(&self, copy: &Candidate, plugins: &[Routing]) -> bool {
-        let Recipient::Endpoint(endpoint, _) = self else { return true };
-        let Some(original) = copy.lineage().original() else { return false };
-        let wants = |name: &str| endpoint_wants_event(&endpoint.topics, original.topic, name);
-        match plugins.iter().find(|plugin| plugin.owns(&copy.topic)) {
-            Some(plugin) => {
-                let type_or_topic = plugin.name_for_endpoints(original.topic, &copy.headers);
-                wants(type_or_topic.unwrap_or(original.topic))
-            }
-            // Without the manifest, it is unknown which header holds the event type, so try all of
-            // them.
-            None => wants(original.topic) || copy.headers.iter().any(|(_, value)| wants(value)),
-        }
-    }
-
     /// The copies that the recipient would get if the message were published now.
     pub fn copies_of(&self, message: &Candidate) -> Vec<NewCopy> {
         let id = message.id.to_string();
@@ -132,16 +113,14 @@ impl Recipient {
             Recipient::Endpoint(endpoint, plugins) if may_be_copied_for(endpoint, message) => {
                 let key = message.key.as_deref();
                 // The message must name the endpoint's tenant, reach the plugin by its topic and
-                // event type, and match the endpoint's own patterns.
+                // event type, and match the endpoint's own choices.
                 let delivers_to_endpoint = |plugin: &&Routing| {
                     let tenant =
                         plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
-                    let type_or_topic = plugin.name_for_endpoints(topic, &message.headers);
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
                         && !plugin.filters_out(topic, &message.headers)
-                        && type_or_topic
-                            .is_some_and(|name| endpoint_wants_event(&endpoint.topics, topic, name))
+                        && message.wanted_through.contains(&plugin.plugin)
                 };
                 let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };

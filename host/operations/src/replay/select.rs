@@ -50,6 +50,7 @@ pub struct Selection {
     fanned_out: LeftOut,
     expired_skipped: u64,
     discarded_skipped: u64,
+    unwanted_skipped: u64,
     in_doubt_skipped: u64,
     /// The topics of the messages that were delivered before.
     repeated_topics: BTreeSet<String>,
@@ -179,6 +180,13 @@ impl Selection {
             .then(|| format!("skipping {}", counted(self.discarded_skipped, "discarded message")))
     }
 
+    pub fn describe_unwanted_skipped(&self) -> Option<String> {
+        let webhooks = counted(self.unwanted_skipped, "webhook");
+        (self.unwanted_skipped > 0).then(|| {
+            format!("skipping {webhooks} that the endpoint's topics or filter no longer match")
+        })
+    }
+
     /// The topics whose handlers will run a second time, and publish their follow-ups again.
     pub fn repeated_topics(&self) -> impl Iterator<Item = &str> {
         self.repeated_topics.iter().map(String::as_str)
@@ -208,6 +216,7 @@ struct Findings {
     original_topics: BTreeSet<String>,
     expired_skipped: BTreeSet<MessageId>,
     discarded_skipped: BTreeSet<MessageId>,
+    unwanted_skipped: BTreeSet<MessageId>,
     in_doubt_skipped: BTreeSet<MessageId>,
     repeated_topics: BTreeSet<String>,
     fanned_out: LeftOut,
@@ -280,6 +289,7 @@ impl Replay {
             fanned_out: found.fanned_out,
             expired_skipped: found.expired_skipped.len() as u64,
             discarded_skipped: found.discarded_skipped.len() as u64,
+            unwanted_skipped: found.unwanted_skipped.len() as u64,
             in_doubt_skipped: found.in_doubt_skipped.len() as u64,
             repeated_topics: found.repeated_topics,
         })
@@ -382,7 +392,7 @@ impl Replay {
         for mut filter in self.filters_for_copies(recipient).filter(|_| !deleted.is_empty()) {
             filter.id = None;
             for ids in find::all(store, &filter, None, usize::MAX).await?.chunks(BATCH as usize) {
-                for copy in Candidate::load(store, ids).await? {
+                for copy in self.load(store, ids).await? {
                     if copy.original().is_some_and(|id| deleted.contains(&id)) {
                         self.classify(&copy, found);
                     }
@@ -399,10 +409,7 @@ impl Replay {
         found: &mut Findings,
     ) -> Result<(), OutboxError> {
         for ids in ids.chunks(BATCH as usize) {
-            Candidate::load(store, ids)
-                .await?
-                .iter()
-                .for_each(|message| self.classify(message, found));
+            self.load(store, ids).await?.iter().for_each(|message| self.classify(message, found));
         }
         Ok(())
     }
@@ -410,12 +417,7 @@ impl Replay {
     /// Decides what the replay does with a message: requeue it, plan copies of it, or skip it.
     fn classify(&self, message: &Candidate, found: &mut Findings) {
         match &self.recipient {
-            Some(recipient) if recipient.owns_copy(message) => {
-                // An endpoint may have changed its topics since it got this copy.
-                if self.has_ids() || recipient.still_wants(message, &self.plugins) {
-                    self.requeue(message, found);
-                }
-            }
+            Some(recipient) if recipient.owns_copy(message) => self.requeue(message, found),
             _ if message.state != State::Delivered => {}
             Some(recipient) => {
                 for copy in recipient.copies_of(message) {
@@ -486,7 +488,7 @@ impl Replay {
             && let Some(ids) = scan.next(COUNT_MAX).await?
         {
             for ids in ids.chunks(BATCH as usize) {
-                for copy in Candidate::load(store, ids).await? {
+                for copy in self.load(store, ids).await? {
                     if recipient.owns_copy(&copy)
                         && let Some(original) = copy.original()
                         && found.planned_copies.remove(&(original, copy.topic.clone())).is_some()
@@ -525,7 +527,11 @@ impl Replay {
         // A message in doubt may have arrived, so it is sent only if the operator asks for it.
         let is_skipped_as_in_doubt =
             message.is_in_doubt && !self.query.in_doubt && !self.is_named_by_own_id(message.id);
-        if message.is_discarded && !is_replayable {
+        if message.is_unwanted {
+            if is_replayable && is_state_requested {
+                found.unwanted_skipped.insert(message.id);
+            }
+        } else if message.is_discarded && !is_replayable {
             // A redriven message keeps its reason, so only a dead one counts as discarded.
             if message.state == State::Dead {
                 found.discarded_skipped.insert(message.id);
@@ -581,7 +587,7 @@ impl Replay {
 
     /// Whether the operator chose the messages one by one. That overrides the precautions for
     /// filters.
-    fn has_ids(&self) -> bool {
+    pub(super) fn has_ids(&self) -> bool {
         !self.request.ids.is_empty() || self.query.id.is_some()
     }
 }

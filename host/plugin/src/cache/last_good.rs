@@ -6,6 +6,7 @@
 //! - An HMAC of 32 bytes.
 //! - A header with the lengths of the manifest and the signature.
 //! - The manifest and the signature.
+//! - The catalog, if it has one.
 //! - For a source file only: its imports, if it has any, and its file name.
 //! - The component, or the text of the source file.
 
@@ -31,6 +32,8 @@ const SOURCE_MARKER: &[u8] = b"\0src";
 /// Precedes the imports of a source file, which are JSON and so end at the zero byte of
 /// [`SOURCE_MARKER`].
 const IMPORTS_MARKER: &[u8] = b"\0imp";
+/// Precedes the catalog, which is JSON and is followed by a zero byte.
+const CATALOG_MARKER: &[u8] = b"\0cat";
 
 impl Cache {
     /// Saves a validated plugin as the last good version, unless it already is.
@@ -50,8 +53,16 @@ impl Cache {
             [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
         write_atomically(
             &path,
-            &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component]
-                .concat(),
+            &[
+                &mac[..],
+                &header(content),
+                manifest,
+                signature,
+                &catalog_part(content),
+                &source_prefix(content),
+                component,
+            ]
+            .concat(),
         )
     }
 
@@ -128,6 +139,7 @@ impl Cache {
             .chain_update(header(content))
             .chain_update(content.manifest.as_deref().unwrap_or_default())
             .chain_update(content.signature.as_deref().unwrap_or_default())
+            .chain_update(catalog_part(content))
             .chain_update(source_prefix(content))
             .chain_update(component)
     }
@@ -148,6 +160,11 @@ fn header(content: &Content) -> [u8; HEADER_BYTES] {
     header[..8].copy_from_slice(&length(&content.manifest));
     header[8..].copy_from_slice(&length(&content.signature));
     header
+}
+
+fn catalog_part(content: &Content) -> Vec<u8> {
+    let Some(catalog) = &content.catalog else { return vec![] };
+    [CATALOG_MARKER, catalog.as_bytes(), &[0]].concat()
 }
 
 /// Returns the bytes that precede the text of a source file: its imports and its name. They are
@@ -176,6 +193,12 @@ fn parse(mut unread: Bytes) -> Option<Content> {
     };
     let manifest = take_text(&header[..8])?;
     let signature = take_text(&header[8..])?;
+    let mut catalog = None;
+    if let Some(rest) = unread.strip_prefix(CATALOG_MARKER) {
+        let text = str::from_utf8(rest.split(|byte| *byte == 0).next()?).ok()?.to_owned();
+        unread = unread.slice_ref(rest.get(text.len() + 1..)?);
+        catalog = Some(text);
+    }
     let mut imports = Bytes::new();
     if let Some(rest) = unread.strip_prefix(IMPORTS_MARKER) {
         let imports_len = rest.iter().position(|byte| *byte == 0)?;
@@ -184,12 +207,17 @@ fn parse(mut unread: Bytes) -> Option<Content> {
     }
     let Some(source) = unread.strip_prefix(SOURCE_MARKER) else {
         // The rest is a component.
-        return Some(Content::new(unread, manifest).signed(signature));
+        return Some(Content::new(unread, manifest).with_catalog(catalog).signed(signature));
     };
     let name_len = source.iter().position(|byte| *byte == 0)?;
     let file = str::from_utf8(&source[..name_len]).ok()?;
     let text = unread.slice_ref(&source[name_len + 1..]);
-    Some(Content::of_source(file, text, manifest).with_imports(imports).signed(signature))
+    Some(
+        Content::of_source(file, text, manifest)
+            .with_imports(imports)
+            .with_catalog(catalog)
+            .signed(signature),
+    )
 }
 
 #[cfg(test)]

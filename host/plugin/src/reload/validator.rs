@@ -82,7 +82,8 @@ impl Validator {
     }
 
     pub(super) fn manifest(&self, name: &str, content: &Content) -> Result<Manifest, String> {
-        self.rules.parse(name, content.manifest.as_deref().unwrap_or_default())
+        let manifest = self.rules.parse(name, content.manifest.as_deref().unwrap_or_default())?;
+        manifest.with_catalog(content.catalog.as_deref())
     }
 
     /// Returns a version that is ready to be called.

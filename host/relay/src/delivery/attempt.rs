@@ -24,8 +24,8 @@ use outboxd_core::failure::{
 };
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, Jitter, Lease, Order, Outcome, Reason, RetryPolicy,
-    Settlement, Target, Transition, admit, in_doubt,
+    Attempt, AttemptRecord, Blame, Claim, CopyTopic, Jitter, Lease, Order, Outcome, Reason,
+    RetryPolicy, Settlement, Target, Transition, admit, in_doubt, why_not_sent,
 };
 use outboxd_store::delivery::DeliveryStore;
 use parking_lot::Mutex;
@@ -407,11 +407,17 @@ impl Attempts {
             _ => Duration::ZERO,
         };
 
+        // A customer sees the response, and would otherwise suspect their own server.
+        let has_no_response = result.http_status.is_none() && result.response_excerpt.is_none();
+        let not_sent = transition
+            .cause()
+            .filter(|_| has_no_response && CopyTopic::is_for_endpoints(&claim.message.topic))
+            .map(|(reason, _)| why_not_sent(reason).to_owned());
         let record = AttemptRecord {
             attempt,
             took,
             http_status: result.http_status,
-            response_excerpt: result.response_excerpt,
+            response_excerpt: result.response_excerpt.or(not_sent),
             digest: result.digest,
             clues: result.clues,
         };

@@ -129,6 +129,9 @@ pub fn log_transition(
             let error = describe(reason, error);
             tracing::info!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} was released without using an attempt: {error}");
         }
+        Transition::Dead { reason: reason @ Reason::Discarded, error } => {
+            tracing::info!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} was discarded: {error}");
+        }
         Transition::Dead { reason, error } => {
             let error = describe(reason, error);
             tracing::warn!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} is dead: {error}");

@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::endpoints::{EndpointTopics, Endpoints, Recipient};
+use outboxd_base::endpoints::{Choices, Endpoints, Recipient};
+use outboxd_base::problems::{Report, Reports};
 use outboxd_core::Draft;
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxError};
@@ -26,6 +27,11 @@ type Store = Arc<dyn DeliveryStore>;
 const LINGER: Duration = Duration::from_millis(1);
 /// The pause between the reads of two rounds. In a backlog it is shorter, and no read waits.
 const BETWEEN_ROUNDS: Range<Duration> = Duration::from_millis(20)..Duration::from_secs(1);
+
+/// Lists the problem that an endpoint's sealed values can't be opened. Its webhooks are tried again
+/// before that expires.
+static MISSING_KEY: LazyLock<Report> =
+    LazyLock::new(|| Reports::of_process().add_on_demand("endpoint-keys"));
 
 pub struct StoredEndpoints {
     store: Store,
@@ -79,20 +85,20 @@ impl StoredEndpoints {
 
 #[async_trait]
 impl Endpoints for StoredEndpoints {
-    async fn of_tenant(&self, tenant: &str) -> Result<Vec<EndpointTopics>, String> {
+    async fn of_tenant(&self, tenant: &str) -> Result<Vec<(String, Choices)>, String> {
         let rows = self.read(&self.by_tenant, tenant).await?;
         let own = rows.iter().filter(|endpoint| endpoint.tenant == tenant);
-        Ok(own
-            .map(|endpoint| EndpointTopics {
-                id: endpoint.id.clone(),
-                topics: endpoint.topics.clone(),
-            })
-            .collect())
+        Ok(own.map(|endpoint| (endpoint.id.clone(), choices(endpoint))).collect())
     }
 
     async fn load(&self, id: &str) -> Result<Option<Recipient>, String> {
         let rows = self.read(&self.by_id, id).await?;
-        Ok(rows.iter().find(|target| target.endpoint.id == id).map(recipient))
+        let target = rows.iter().find(|target| target.endpoint.id == id);
+        if let Some(error) = target.and_then(|target| target.open_error.as_ref()) {
+            MISSING_KEY.set(Some(format!("webhooks wait, because {error}")));
+            return Err(error.clone());
+        }
+        Ok(target.map(recipient))
     }
 
     async fn record_failure(&self, endpoint: &Recipient, error: &str) -> Result<(), String> {
@@ -114,6 +120,16 @@ impl Endpoints for StoredEndpoints {
             .await
     }
 
+    async fn notify_of_failure(&self, endpoint: &Recipient, notice: Draft) -> Result<(), String> {
+        let store = self.store.clone();
+        let id = endpoint.id.clone();
+        let revision = endpoint.revision;
+        let notify = async move {
+            store.endpoints().notify_of_failing_endpoint(&id, revision, &notice).await
+        };
+        self.write(notify).await.map(drop)
+    }
+
     async fn disable(
         &self,
         endpoint: &Recipient,
@@ -131,6 +147,10 @@ impl Endpoints for StoredEndpoints {
     }
 }
 
+fn choices(endpoint: &Endpoint) -> Choices {
+    Choices { topics: endpoint.topics.clone(), config: endpoint.config.clone() }
+}
+
 fn recipient(target: &EndpointTarget) -> Recipient {
     let endpoint = &target.endpoint;
     let since = |at_ms: i64| {
@@ -144,6 +164,8 @@ fn recipient(target: &EndpointTarget) -> Recipient {
         secrets: target.secrets.iter().map(|secret| secret.as_str().into()).collect(),
         is_enabled: endpoint.state == EndpointState::Enabled,
         failing_for: endpoint.failing_since_ms.map(since),
+        has_failure_notice: target.has_failure_notice,
+        choices: choices(endpoint),
         revision: endpoint.revision,
         ..Recipient::default()
     }

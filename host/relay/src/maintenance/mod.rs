@@ -6,5 +6,6 @@ pub mod purge;
 pub mod purge_topics;
 pub mod release_held;
 pub mod repaired_endpoints;
+pub mod sealing;
 
 pub use cadence::{Activity, Cadence};

@@ -1,4 +1,5 @@
-//! Ends the pause of a customer endpoint that has been enabled again or has a new URL.
+//! Ends the pause of a customer endpoint that has been enabled again, or has a new URL or new
+//! choices.
 //!
 //! A failing endpoint is paused through its key. Applications change endpoints through SQL, with
 //! roles that can't write the table of keys, so the relay has to end the pause for them.
@@ -23,7 +24,7 @@ const REMEMBERED_CHANGES_MAX: usize = 10_000;
 const RESUMES_PER_CHANGE: u8 = 2;
 
 /// How many times each change has resumed its endpoint. A change is identified by the topic, the
-/// endpoint's ID and its revision, which rises with a new URL or state.
+/// endpoint's ID and its revision, which rises with each such change.
 type ResumeCounts = BTreeMap<(String, String, i64), u8>;
 
 /// Checks for such endpoints every few seconds until `end` is cancelled.

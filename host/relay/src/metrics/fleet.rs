@@ -235,6 +235,7 @@ mod tests {
                 topics,
                 headers: BTreeMap::new(),
                 secret,
+                config: None,
             })
             .await
             .unwrap();

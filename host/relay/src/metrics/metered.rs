@@ -107,8 +107,10 @@ impl Metered {
                 totals.routed += 1;
             }
             self.count_pause(settlement, &totals.label);
-            // A call that was held back has sent nothing, so it has not failed.
-            if !settlement.carryover.held_back {
+            // A message that was held back or discarded has not failed.
+            let is_discarded =
+                matches!(settlement.transition.cause(), Some((Reason::Discarded, _)));
+            if !settlement.carryover.held_back && !is_discarded {
                 self.record_if_failed(settlement, &totals.label, now);
                 self.note_if_failing(settlement);
             }

@@ -243,6 +243,7 @@ impl Database {
                      drop view if exists {table}_endpoint_deliveries;
                      drop procedure if exists {table}_endpoint_add;
                      drop procedure if exists {table}_endpoint_update;
+                     drop procedure if exists {table}_endpoint_configure;
                      drop procedure if exists {table}_endpoint_rotate;
                      drop procedure if exists {table}_endpoint_disable;
                      drop procedure if exists {table}_endpoint_enable;

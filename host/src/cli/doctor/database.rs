@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_admin::operations::environment;
+use outboxd_admin::operations::{environment, sealing};
 use outboxd_admin::problems::{self, TopicFacts};
 use outboxd_core::DatabaseKind;
 use outboxd_relay::metrics::TopicProgress;
@@ -79,6 +79,9 @@ pub async fn examine(
             "schedules",
             schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter),
         );
+    }
+    if options.shard.is_none() && features.contains(&Feature::Endpoints) {
+        add("endpoint keys", sealing::examine(admin).await.map(Vec::from_iter));
     }
     add("messages", check_messages(admin, folder).await);
     add("environment", check_stamp(admin, config.environment.as_deref()).await.map(Vec::from_iter));

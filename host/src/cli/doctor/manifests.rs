@@ -27,6 +27,8 @@ pub struct PluginFolder {
     pub plugins: Vec<Manifest>,
     /// Which messages each plugin gets, in the same order as `plugins`.
     pub routing: Vec<outboxd_core::Routing>,
+    /// Why some of those plugins lack their catalog.
+    pub catalog_errors: Vec<String>,
     /// The first manifest key that requires the privilege to insert messages, if there is one.
     pub inserting_key: Option<&'static str>,
     /// The names of the shared limits that the plugins use.
@@ -45,6 +47,7 @@ impl PluginFolder {
             entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
         paths.sort();
         let mut plugins = Vec::new();
+        let mut catalog_errors = Vec::new();
         let mut routing = Vec::new();
         let mut first_inserting_key: Option<&'static str> = None;
         for component in paths.iter().filter(|path| outboxd_plugin::is_plugin(path)) {
@@ -56,12 +59,19 @@ impl PluginFolder {
             // A manifest is optional. One that is invalid is skipped here, and appears in `files`.
             let file = component.with_extension("toml");
             let text = if file.is_file() {
-                input::text_file(file, SETTINGS_BYTES_MAX)
+                input::text_file(&file, SETTINGS_BYTES_MAX)
             } else {
                 Ok(String::new())
             };
             let Ok(text) = text else { continue };
             let Ok(manifest) = rules.parse(name, &text) else { continue };
+            let catalog = outboxd_files::read_catalog(&file, &text).map_err(|it| it.to_string());
+            let manifest = catalog
+                .and_then(|text| manifest.clone().with_catalog(text.as_deref()))
+                .unwrap_or_else(|error| {
+                    catalog_errors.push(format!("{name}.toml: {error}"));
+                    manifest
+                });
 
             routing.push(manifest.routing(name));
             first_inserting_key = first_inserting_key.or(manifest.inserts_by());
@@ -77,6 +87,7 @@ impl PluginFolder {
         PluginFolder {
             plugins,
             routing,
+            catalog_errors,
             inserting_key: first_inserting_key,
             shared_limits,
             files: files.collect(),
@@ -150,7 +161,7 @@ impl PluginFolder {
         // it.
         const GETS_ALL_COPIES: &str = "gets a copy of every event that has subscribers";
         let has_fan_out = self.plugins.iter().any(|manifest| !manifest.subscriptions.is_empty());
-        let mut invalid = vec![];
+        let mut invalid = self.catalog_errors.clone();
         let mut empty = vec![];
         for file in &self.files {
             match &file.flaw {

@@ -105,7 +105,9 @@ async fn load_content(
     let manifest_file = file.with_extension("toml").display().to_string();
     let text = content.manifest.as_deref().unwrap_or_default();
     let rules = config.manifest_rules();
-    let mut manifest = rules.parse_with(&manifest_file, name, text).map_err(WrongSettings)?;
+    let manifest = rules.parse_with(&manifest_file, name, text).map_err(WrongSettings)?;
+    let mut manifest =
+        manifest.with_catalog(content.catalog.as_deref()).map_err(WrongSettings::one)?;
     manifest
         .warnings()
         .iter()

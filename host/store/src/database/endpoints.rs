@@ -1,7 +1,7 @@
 //! Implements [`OutboxEndpoints`] for all databases.
 //!
-//! An endpoint's *revision* rises when its URL or its state changes. An attempt's result is written
-//! only if the revision is still the one that the attempt read.
+//! An endpoint's *revision* rises when its URL, its choices or its state change. An attempt's
+//! result is written only if the revision is still the one that the attempt read.
 
 use async_trait::async_trait;
 use outboxd_core::{Draft, MessageId};
@@ -9,11 +9,13 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::admin::convert_rows;
-use super::{Database, Query, Reader, query};
+use super::{Database, Query, Reader, endpoint_secrets, query};
 use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
+use crate::text::Text;
 use crate::{
-    Endpoint, EndpointDelivery, EndpointFilter, EndpointTarget, OutboxEndpoints, OutboxError,
+    Deliveries, Endpoint, EndpointDelivery, EndpointFilter, EndpointKeys, EndpointTarget, KeyUse,
+    OutboxEndpoints, OutboxError, SealedPage, Sealing,
 };
 
 #[async_trait]
@@ -30,10 +32,9 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, OutboxError> {
-        let mut targets: Vec<EndpointTarget> = convert_rows(
-            read_for_attempt(self, query!(self.sql().endpoints_with_secrets, without_nul(ids)))
-                .await?,
-        );
+        let query = query!(self.sql().endpoints_with_secrets, without_nul(ids));
+        let rows = read_for_attempt(self, query).await?;
+        let mut targets = Vec::from_iter(rows.iter().map(|row| row.target(self.endpoint_keys())));
         // MySQL ignores trailing spaces when it compares IDs.
         targets.retain(|target| ids.contains(&target.endpoint.id));
         targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
@@ -81,14 +82,36 @@ impl<D: Database> OutboxEndpoints for D {
             revision,
             replace_nul(&stored_text(reason))
         );
-        // The notification is published in the same transaction, and only if `disable` matched.
-        Ok(self.wake_relay_after(
-            self.transaction(
-                Some(disable),
-                vec![publish_query(self, Uuid::now_v7(), notification)],
-            )
-            .await,
-        )?)
+        publish_if(self, disable, notification).await
+    }
+
+    async fn notify_of_failing_endpoint(
+        &self,
+        id: &str,
+        revision: i64,
+        notification: &Draft,
+    ) -> Result<bool, OutboxError> {
+        let mark = query!(self.sql().mark_endpoint_notified, replace_nul(id), revision);
+        publish_if(self, mark, notification).await
+    }
+
+    fn endpoint_keys(&self) -> &EndpointKeys {
+        self.keys_for_endpoints()
+    }
+
+    async fn seal_endpoints(&self, how: Sealing, after: &str) -> Result<SealedPage, OutboxError> {
+        endpoint_secrets::seal_page(self, how, after).await
+    }
+
+    async fn endpoints_by_key(&self) -> Result<Vec<KeyUse>, OutboxError> {
+        let rows: Vec<(Option<Text>, i64, i64)> =
+            self.rows(query!(self.sql().endpoints_by_key)).await?;
+        let key_use = |(key, endpoints, plain): (Option<Text>, i64, i64)| KeyUse {
+            key: key.map(String::from),
+            endpoints: endpoints.unsigned_abs(),
+            plain: plain.unsigned_abs(),
+        };
+        Ok(rows.into_iter().map(key_use).collect())
     }
 
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, OutboxError> {
@@ -134,6 +157,7 @@ impl<D: Database> OutboxEndpoints for D {
         &self,
         id: &str,
         tenant: &str,
+        which: Deliveries,
         before: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, OutboxError> {
@@ -143,10 +167,21 @@ impl<D: Database> OutboxEndpoints for D {
             replace_nul(id),
             before,
             limit,
-            replace_nul(tenant)
+            replace_nul(tenant),
+            i64::from(which == Deliveries::Failed)
         );
         Ok(self.rows::<CopyRow>(page).await.map(convert_rows)?)
     }
+}
+
+/// Runs `change`, and publishes `notification` in the same transaction if that matched a row.
+async fn publish_if(
+    database: &impl Database,
+    change: Query,
+    notification: &Draft,
+) -> Result<bool, OutboxError> {
+    let publish = publish_query(database, Uuid::now_v7(), notification);
+    database.wake_relay_after(database.transaction(Some(change), vec![publish]).await)
 }
 
 pub(super) fn publish_query(

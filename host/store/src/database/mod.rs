@@ -8,6 +8,7 @@ mod admin;
 pub(crate) mod cancellations;
 mod contents;
 mod deploys;
+mod endpoint_secrets;
 mod endpoints;
 mod operator_changes;
 mod records;
@@ -36,11 +37,12 @@ use crate::refusals::RefusalLog;
 use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
-    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, OutboxError, Requeue, Scanned,
-    Search, SnapshotHolder, Tally,
+    EndpointKeys, Finished, Listed, Listening, MessageFilter, NewCopy, Operation, OutboxError,
+    Requeue, Scanned, Search, SnapshotHolder, Tally,
 };
 
 /// A statement with the values of its parameters.
+#[derive(Clone)]
 pub(crate) struct Query {
     pub(crate) sql: Arc<str>,
     pub(crate) parameters: Vec<Parameter>,
@@ -131,6 +133,8 @@ pub(crate) trait Database: Send + Sync {
 
     /// The largest payload that a relay delivers. Bytes.
     fn payload_max(&self) -> i64;
+
+    fn keys_for_endpoints(&self) -> &EndpointKeys;
 
     /// Returns what purges remember about rows that the database refuses to delete, and the log in
     /// which they report those rows.

@@ -8,15 +8,19 @@ use async_trait::async_trait;
 use outboxd_core::endpoint_rules as rules;
 use serde_json::json;
 
+use super::endpoint_secrets::Edit;
 use super::endpoints::{publish_query, replace_nul};
 use super::records::{audit_query, forget_query};
 use super::{Database, Query, query};
 use crate::endpoints::rows::EndpointRow;
+use crate::endpoints::sealing::{Owner, Secrets, StoredSecrets};
 use crate::endpoints::stored_text;
-use crate::statement::CommonStatements;
 use crate::{
     Changed, EndpointChange, Intervention, NewEndpoint, OperatorChange, OutboxChanges, OutboxError,
 };
+
+/// How often a change of an endpoint starts again because another one came first.
+const TRIES_MAX: usize = 20;
 
 #[async_trait]
 impl<D: Database> OutboxChanges for D {
@@ -34,9 +38,9 @@ impl<D: Database> OutboxChanges for D {
             OperatorChange::Endpoint { id, updated_at_ms, change, resume_in } => {
                 change.check()?;
                 let id = replace_nul(id);
-                rest.push(endpoint_query(sql, &id, change));
-                rest.extend(resume_in.iter().map(|topic| query!(sql.resume_key, topic, &id)));
-                query!(sql.lock_endpoint, id, updated_at_ms)
+                let resume = resume_in.iter().map(|topic| query!(sql.resume_key, topic, &id));
+                let rest = resume.chain(entry.map(|entry| audit_query(self, entry))).collect();
+                return change_endpoint(self, &id, updated_at_ms, change, rest).await;
             }
             OperatorChange::PublishTestEvent { id, event } => publish_query(self, id.0, event),
             OperatorChange::Repair { id, payload } => {
@@ -71,7 +75,18 @@ async fn add_endpoint(
     let taken: Vec<EndpointRow> =
         database.rows(query!(sql.endpoints_of_tenants, vec![new.tenant.clone()])).await?;
     let topics = json!(new.topics).to_string();
-    let headers = json!(new.headers).to_string();
+    let secrets = Secrets {
+        url: new.url.clone(),
+        headers: new.headers.clone(),
+        secret: new.secret.clone(),
+        previous_secret: None,
+        previous_secret_expires_at_ms: None,
+    };
+    let StoredSecrets { columns, sealed } = database
+        .keys_for_endpoints()
+        .seal(Owner { tenant: &new.tenant, id }, secrets)
+        .map_err(OutboxError::refused)?;
+    let headers = json!(columns.headers).to_string();
     // Each of a tenant's endpoints has a unique slot number, which enforces the limit. Another
     // transaction may take a free slot first, so try the next if nothing was inserted.
     for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
@@ -83,10 +98,13 @@ async fn add_endpoint(
             id,
             &new.tenant,
             slot,
-            &new.url,
+            &columns.url,
             &topics,
             &headers,
-            &new.secret
+            &columns.secret,
+            new.config.as_deref(),
+            sealed.as_ref().map(|sealed| sealed.text.as_str()),
+            sealed.as_ref().map(|sealed| sealed.key.as_str()),
         );
         let audit = Vec::from_iter(entry.map(|entry| audit_query(database, entry)));
         if database.transaction(Some(add), audit).await? {
@@ -96,15 +114,65 @@ async fn add_endpoint(
     Err(OutboxError::refused(rules::TOO_MANY))
 }
 
-fn endpoint_query(sql: &CommonStatements, id: &str, change: &EndpointChange) -> Query {
-    match change {
-        EndpointChange::Update { url, topics, headers } => {
+/// Makes a change, and runs `rest` in its transaction.
+async fn change_endpoint(
+    database: &impl Database,
+    id: &str,
+    updated_at_ms: Option<i64>,
+    change: &EndpointChange,
+    rest: Vec<Query>,
+) -> Result<Changed, OutboxError> {
+    for _ in 0..TRIES_MAX {
+        let select = query!(database.sql().endpoints_with_secrets, vec![id.to_owned()]);
+        let rows: Vec<EndpointRow> = database.rows(select).await?;
+        let is_as_expected = |row: &&EndpointRow| {
+            updated_at_ms.is_none_or(|at_ms| at_ms == row.endpoint().updated_at_ms)
+        };
+        let Some(row) = rows.iter().find(is_as_expected) else { return Ok(Changed::No) };
+        let (condition, write) =
+            endpoint_queries(database, row, change).map_err(OutboxError::refused)?;
+        let queries = write.into_iter().chain(rest.iter().cloned()).collect();
+        if database.wake_relay_after(database.transaction(Some(condition), queries).await)? {
+            return Ok(Changed::Yes);
+        }
+    }
+    Err(OutboxError::locked(format!("endpoint {id:?} keeps being changed by others")))
+}
+
+/// Returns a statement that matches only while the endpoint is as `row` has it, and the one that
+/// completes the change.
+fn endpoint_queries(
+    database: &impl Database,
+    row: &EndpointRow,
+    change: &EndpointChange,
+) -> Result<(Query, Option<Query>), String> {
+    let sql = database.sql();
+    let old = row.endpoint();
+    let id = &old.id;
+    let mut condition = query!(sql.lock_endpoint, id, Some(old.updated_at_ms));
+    let write = match change {
+        EndpointChange::Update { url, topics, headers, config } => {
+            let mut is_changed = topics.as_ref().is_some_and(|topics| *topics != old.topics)
+                || config.as_ref().is_some_and(|config| *config != old.config);
+            if url.is_some() || headers.is_some() {
+                let mut edit = Edit::open(database, row)?;
+                edit.update(url.as_ref(), headers.as_ref())?;
+                is_changed |= edit.new.url != edit.old.url;
+                condition = edit.into_query(database)?;
+            }
             let topics = topics.as_ref().map(|topics| json!(topics).to_string());
-            let headers = headers.as_ref().map(|headers| json!(headers).to_string());
-            query!(sql.update_endpoint, id, url.as_deref(), topics.as_deref(), headers.as_deref())
+            let is_changed = i64::from(is_changed);
+            query!(sql.update_endpoint, id, is_changed, topics.as_deref(), config.as_deref())
         }
         EndpointChange::Rotate { secret, grace } => {
-            query!(sql.rotate_endpoint_secret, id, secret, *grace)
+            let mut edit = Edit::open(database, row)?;
+            edit.rotate(secret, *grace);
+            if edit.new == edit.old {
+                return Ok((condition, None));
+            }
+            condition = edit.into_query(database)?;
+            // This only sets the time of the change.
+            query!(sql.update_endpoint, id, 0_i64, None::<&str>, None::<&str>)
         }
         EndpointChange::Disable { reason } => {
             let any_revision = None::<i64>;
@@ -112,5 +180,6 @@ fn endpoint_query(sql: &CommonStatements, id: &str, change: &EndpointChange) -> 
         }
         EndpointChange::Enable => query!(sql.enable_endpoint, id),
         EndpointChange::Delete => query!(sql.delete_endpoint, id),
-    }
+    };
+    Ok((condition, Some(write)))
 }

@@ -10,6 +10,7 @@
 //! limit, so `unique (tenant, slot)` enforces it at every isolation level, without a lock.
 
 pub mod rows;
+pub(crate) mod sealing;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,11 +18,15 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Draft, MessageId, endpoint_rules as rules, one_line};
-use serde::Serialize;
+use outboxd_core::{
+    Draft, EndpointChoices, EndpointConfig, MessageId, endpoint_rules as rules, one_line,
+};
+use serde::{Serialize, Serializer};
 use serde_json::json;
+use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use self::sealing::{EndpointKeys, KeyUse, SealedPage, Sealing};
 use crate::OutboxError;
 
 /// The operations on endpoints. Times are milliseconds since the epoch on the database's clock, and
@@ -61,6 +66,23 @@ pub trait OutboxEndpoints: Send + Sync {
         notification: &Draft,
     ) -> Result<bool, OutboxError>;
 
+    /// Publishes `notification`, unless the endpoint's current outage has had one or has ended.
+    /// Returns true to only one of the relays that try.
+    async fn notify_of_failing_endpoint(
+        &self,
+        id: &str,
+        revision: i64,
+        notification: &Draft,
+    ) -> Result<bool, OutboxError>;
+
+    fn endpoint_keys(&self) -> &EndpointKeys;
+
+    /// Rewrites some of the endpoints whose IDs follow `after`. Each is written by its own
+    /// statement, and only if it has not changed since it was read.
+    async fn seal_endpoints(&self, how: Sealing, after: &str) -> Result<SealedPage, OutboxError>;
+
+    async fn endpoints_by_key(&self) -> Result<Vec<KeyUse>, OutboxError>;
+
     /// Lists the ID and revision of each endpoint whose deliveries can resume: its key in `topic`
     /// is waiting because of a failure, but the endpoint has been changed and has not failed since.
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, OutboxError>;
@@ -83,9 +105,18 @@ pub trait OutboxEndpoints: Send + Sync {
         &self,
         id: &str,
         tenant: &str,
+        which: Deliveries,
         before: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, OutboxError>;
+}
+
+/// Which of an endpoint's deliveries are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deliveries {
+    All,
+    /// Dead letters and those that wait for a retry, but not discarded ones.
+    Failed,
 }
 
 /// Whether an endpoint receives messages.
@@ -129,6 +160,10 @@ pub struct Endpoint {
     pub topics: Vec<String>,
     /// The names of its extra headers.
     pub header_names: Vec<String>,
+    /// Its `filter` and its `format`.
+    #[serde(serialize_with = "as_json")]
+    #[schema(value_type = Object)]
+    pub config: String,
     pub state: EndpointState,
     pub disabled_at_ms: Option<i64>,
     pub disabled_reason: Option<String>,
@@ -137,10 +172,19 @@ pub struct Endpoint {
     pub last_error: Option<String>,
     /// Set while the previous secret also signs.
     pub previous_secret_expires_at_ms: Option<i64>,
-    /// Rises when the URL or the state changes, and when a failing endpoint is enabled.
+    /// Rises when the URL, the topics, the config or the state change, and when a failing endpoint
+    /// is enabled.
     pub revision: i64,
     pub created_at_ms: i64,
     pub updated_at_ms: i64,
+}
+
+/// Writes JSON text as JSON, with its exact numbers. Malformed text is written as a string.
+fn as_json<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    match serde_json::from_str::<&RawValue>(text) {
+        Ok(json) => json.serialize(serializer),
+        Err(_) => serializer.serialize_str(text),
+    }
 }
 
 /// An endpoint with its headers and secrets, as an attempt needs it. The row may have been edited
@@ -151,6 +195,10 @@ pub struct EndpointTarget {
     pub headers: BTreeMap<String, String>,
     /// The current secret, and then the previous one during its grace period.
     pub secrets: Vec<String>,
+    /// Why its sealed values can't be opened. It then has no secrets, no headers and a masked URL.
+    pub open_error: Option<String>,
+    /// Whether its current outage has had a notice.
+    pub has_failure_notice: bool,
     /// The database's time when the row was read.
     pub now_ms: i64,
 }
@@ -164,6 +212,8 @@ pub struct NewEndpoint {
     pub headers: BTreeMap<String, String>,
     /// An imported secret, or one from [`new_endpoint_secret`].
     pub secret: String,
+    /// Its filter and format, as JSON.
+    pub config: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -174,11 +224,13 @@ pub struct EndpointFilter {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum EndpointChange {
-    /// Changes the fields that are set. A new URL clears the failures of an enabled endpoint.
+    /// Changes the fields that are set. A new URL, new topics or a new config clear the failures
+    /// of an enabled endpoint.
     Update {
         url: Option<String>,
         topics: Option<Vec<String>>,
         headers: Option<BTreeMap<String, String>>,
+        config: Option<String>,
     },
     /// Replaces the secret. During the grace period, requests are also signed with the replaced
     /// secret, but no longer with any earlier one.
@@ -234,7 +286,9 @@ impl NewEndpoint {
             .and_then(|()| rules::check_url(&self.url))
             .and_then(|()| rules::check_topics(&self.topics))
             .and_then(|()| rules::check_headers(&self.headers))
+            .and_then(|()| rules::check_unmasked(&self.url, &self.headers))
             .and_then(|()| rules::check_secret(&self.secret))
+            .and_then(|()| self.config.as_deref().map_or(Ok(()), EndpointConfig::check))
             .map_err(OutboxError::refused)
     }
 }
@@ -242,11 +296,12 @@ impl NewEndpoint {
 impl EndpointChange {
     pub fn check(&self) -> Result<(), OutboxError> {
         let checked = match self {
-            EndpointChange::Update { url, topics, headers } => {
+            EndpointChange::Update { url, topics, headers, config } => {
                 let url_check = url.as_deref().map_or(Ok(()), rules::check_url);
                 let topics_check = topics.as_deref().map_or(Ok(()), rules::check_topics);
                 let headers_check = headers.as_ref().map_or(Ok(()), rules::check_headers);
-                url_check.and(topics_check).and(headers_check)
+                let config_check = config.as_deref().map_or(Ok(()), EndpointConfig::check);
+                url_check.and(topics_check).and(headers_check).and(config_check)
             }
             EndpointChange::Rotate { secret, grace } => {
                 rules::check_secret(secret).and(rules::check_grace(*grace))
@@ -260,6 +315,10 @@ impl EndpointChange {
 }
 
 impl Endpoint {
+    pub fn choices(&self) -> EndpointChoices<'_> {
+        EndpointChoices { topics: &self.topics, config: &self.config }
+    }
+
     /// Returns the endpoint's test event, which is the same message that the SQL routines publish.
     pub fn test_event(&self) -> Result<Draft, OutboxError> {
         if self.state == EndpointState::Disabled {

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::sealing::{EndpointKeys, Owner, Sealed, Secrets, StoredSecrets};
 use super::{Endpoint, EndpointDelivery, EndpointState, EndpointTarget};
 use crate::HistoryEntry;
 use crate::from_row::from_row;
 use crate::text::Text;
 
 from_row! {
-    /// The columns of `endpoint_columns.sql`. Only `endpoints_with_secrets.sql` adds the secrets.
+    /// The columns of `endpoint_columns.sql`. Some statements add `secret_columns.sql`.
     pub(crate) struct EndpointRow {
         id: Text,
         tenant: Text,
@@ -18,7 +19,9 @@ from_row! {
         pub(crate) slot: i64,
         url: Text,
         topics: Text,
-        headers: Text,
+        /// JSON.
+        pub(crate) headers: Text,
+        config: Option<Text>,
         state: Text,
         disabled_at_ms: Option<i64>,
         disabled_reason: Option<Text>,
@@ -28,52 +31,103 @@ from_row! {
         revision: i64,
         created_at_ms: i64,
         updated_at_ms: i64,
-        now_ms: i64,
+        pub(crate) now_ms: i64,
         secret: Option<Text> = None,
         previous_secret: Option<Text> = None,
+        sealed: Option<Text> = None,
+        sealed_key: Option<Text> = None,
+        /// 1 if its current outage has had a notice.
+        notice_count: i64 = 0,
     }
 }
 
 /// Topics and header values that are not strings are left out, so that a row which was edited by
 /// hand cannot make a whole read fail.
-impl From<EndpointRow> for EndpointTarget {
-    fn from(row: EndpointRow) -> Self {
-        let topics: Vec<Value> = serde_json::from_str(&row.topics.0).unwrap_or_default();
-        let headers: BTreeMap<String, Value> =
-            serde_json::from_str(&row.headers.0).unwrap_or_default();
-        let headers: BTreeMap<String, String> = headers
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())))
-            .collect();
-        // After a secret is rotated, the previous one stays valid for a grace period.
-        let grace_ends_at_ms =
-            row.previous_secret_expires_at_ms.filter(|at_ms| *at_ms > row.now_ms);
-        let is_in_grace_period = grace_ends_at_ms.is_some();
-        let previous_secret = if is_in_grace_period { row.previous_secret } else { None };
-        let endpoint = Endpoint {
-            id: row.id.0,
-            tenant: row.tenant.0,
-            url: row.url.0,
-            topics: topics.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
-            header_names: headers.keys().cloned().collect(),
-            state: row.state.0.parse().unwrap_or(EndpointState::Disabled),
-            disabled_at_ms: row.disabled_at_ms,
-            disabled_reason: row.disabled_reason.map(String::from),
-            failing_since_ms: row.failing_since_ms,
-            last_error: row.last_error.map(String::from),
-            previous_secret_expires_at_ms: grace_ends_at_ms,
-            revision: row.revision,
-            created_at_ms: row.created_at_ms,
-            updated_at_ms: row.updated_at_ms,
-        };
-        let secrets = row.secret.into_iter().chain(previous_secret).map(String::from).collect();
-        EndpointTarget { endpoint, headers, secrets, now_ms: row.now_ms }
+impl EndpointRow {
+    pub(crate) fn owner(&self) -> Owner<'_> {
+        Owner { tenant: &self.tenant.0, id: &self.id.0 }
     }
+
+    /// Returns the endpoint without opening it, so a sealed URL is masked.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        let topics: Vec<Value> = serde_json::from_str(&self.topics.0).unwrap_or_default();
+        Endpoint {
+            id: self.id.0.clone(),
+            tenant: self.tenant.0.clone(),
+            url: self.url.0.clone(),
+            topics: topics.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+            header_names: self.header_values().into_keys().collect(),
+            config: text(&self.config).unwrap_or_else(|| "{}".into()),
+            state: self.state.0.parse().unwrap_or(EndpointState::Disabled),
+            disabled_at_ms: self.disabled_at_ms,
+            disabled_reason: text(&self.disabled_reason),
+            failing_since_ms: self.failing_since_ms,
+            last_error: text(&self.last_error),
+            previous_secret_expires_at_ms: self.if_future(self.previous_secret_expires_at_ms),
+            revision: self.revision,
+            created_at_ms: self.created_at_ms,
+            updated_at_ms: self.updated_at_ms,
+        }
+    }
+
+    pub(crate) fn stored_secrets(&self) -> StoredSecrets {
+        let columns = Secrets {
+            url: self.url.0.clone(),
+            headers: self.header_values(),
+            secret: text(&self.secret).unwrap_or_default(),
+            previous_secret: text(&self.previous_secret),
+            previous_secret_expires_at_ms: self.previous_secret_expires_at_ms,
+        };
+        let key = || text(&self.sealed_key).unwrap_or_default();
+        StoredSecrets {
+            columns,
+            sealed: text(&self.sealed).map(|text| Sealed { key: key(), text }),
+        }
+    }
+
+    pub(crate) fn target(&self, keys: &EndpointKeys) -> EndpointTarget {
+        let mut target = EndpointTarget {
+            endpoint: self.endpoint(),
+            headers: BTreeMap::new(),
+            secrets: Vec::new(),
+            open_error: None,
+            has_failure_notice: self.notice_count > 0,
+            now_ms: self.now_ms,
+        };
+        match keys.open(self.owner(), &self.stored_secrets()) {
+            Err(error) => target.open_error = Some(error),
+            Ok(opened) => {
+                // After a secret is rotated, the previous one stays valid for a grace period.
+                let grace_ends_at_ms = self.if_future(opened.previous_secret_expires_at_ms);
+                target.secrets.push(opened.secret);
+                target.secrets.extend(grace_ends_at_ms.and(opened.previous_secret));
+                target.endpoint.previous_secret_expires_at_ms = grace_ends_at_ms;
+                target.endpoint.url = opened.url;
+                target.headers = opened.headers;
+            }
+        }
+        target
+    }
+
+    fn header_values(&self) -> BTreeMap<String, String> {
+        let headers: BTreeMap<String, Value> =
+            serde_json::from_str(&self.headers.0).unwrap_or_default();
+        let strings = headers.into_iter();
+        strings.filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()
+    }
+
+    fn if_future(&self, at_ms: Option<i64>) -> Option<i64> {
+        at_ms.filter(|at_ms| *at_ms > self.now_ms)
+    }
+}
+
+fn text(column: &Option<Text>) -> Option<String> {
+    column.as_ref().map(|text| text.0.clone())
 }
 
 impl From<EndpointRow> for Endpoint {
     fn from(row: EndpointRow) -> Self {
-        EndpointTarget::from(row).endpoint
+        row.endpoint()
     }
 }
 

@@ -36,6 +36,10 @@ impl Database for MySql {
         &self.sql
     }
 
+    fn keys_for_endpoints(&self) -> &crate::EndpointKeys {
+        &self.endpoint_keys
+    }
+
     fn payload_max(&self) -> i64 {
         self.payload_max.try_into().unwrap_or(i64::MAX)
     }

@@ -45,6 +45,7 @@ pub(crate) struct MySql {
     /// How long a transaction may be idle before the server closes its connection.
     pub(super) idle_timeout: Duration,
     pub(super) payload_max: u64,
+    pub(super) endpoint_keys: crate::EndpointKeys,
     pub(super) on_delivered: OnDelivered,
     /// Wakes the relay when a message may be due.
     pub(super) signal: Arc<Signal>,
@@ -97,6 +98,7 @@ impl MySql {
             sql,
             idle_timeout: options.statement_timeout,
             payload_max: options.payload_max,
+            endpoint_keys: options.endpoint_keys.clone(),
             on_delivered: options.on_delivered,
             signal: member.as_ref().map(|member| member.signal.clone()).unwrap_or_default(),
             new_message_poll: (options.notify == Notify::Listen).then(NewMessagePoll::default),

@@ -12,7 +12,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug)]
 pub(super) struct Sql(String);
 
-/// Builds an [`Sql`] from a template and the values for its placeholders `?1` to `?9`.
+/// Builds an [`Sql`] from a template and the values for its placeholders `?1` to `?19`.
 ///
 /// The template is not escaped, so it must never come from a user. A value that is an [`Sql`]
 /// itself is inserted as SQL, so `fill!(outer, fill!("asc"))` inserts a keyword.
@@ -36,6 +36,10 @@ impl Sql {
             sql.push_str(&rest[..at]);
             rest = &rest[at..];
             let consumed = match rest.as_bytes() {
+                [b'?', b'1', digit @ b'0'..=b'9', ..] => {
+                    values[9 + usize::from(digit - b'0')].write(&mut sql);
+                    3
+                }
                 [b'?', number @ b'1'..=b'9', ..] => {
                     values[usize::from(number - b'1')].write(&mut sql);
                     2

@@ -59,6 +59,10 @@ pub(super) fn migrations() -> [Migration<'static>; 5] {
     ]
 }
 
+/// The part of migration 9 that can't run twice.
+pub(super) const ENDPOINT_COLUMNS: &str =
+    include_str!("../../../../migrations/mysql/0009_endpoint_columns.sql");
+
 /// The current definitions of the views, which replace those in the migrations.
 pub(super) const VIEWS: &str = include_str!("../../../../migrations/mysql/repeatable/views.sql");
 
@@ -215,7 +219,7 @@ async fn apply(
     caller: Caller,
 ) -> Result<Migrated, OutboxError> {
     let sql = session.sql;
-    let names = Names::mysql(table);
+    let mut names = Names::mysql(table);
     lock_migrations(session, table, LOCK_WAIT_S).await?;
     // This fails if an application's table has one of the names.
     for own_table in OWN_TABLES {
@@ -233,6 +237,8 @@ async fn apply(
         let replace_view = names.render("create or replace view {readable} as select 1");
         session.queue(fill!(sql.try_upgrade_privileges, &*replace_view));
     }
+    let has_columns = comparison.has_endpoint_columns;
+    names.set_fragment("add_endpoint_columns", if has_columns { "" } else { ENDPOINT_COLUMNS });
     for migration in migrations().iter().filter(|migration| migration.version > migrated.from) {
         session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
@@ -290,7 +296,12 @@ async fn own_table_exists(
 
 /// Returns the SQL of all migrations, views and procedures, for an operator or a migration tool.
 pub(crate) fn print(table: &TableName, printed: Printed) -> String {
-    let names = Names::mysql(table);
+    let mut names = Names::mysql(table);
+    names.set_fragment("alter_endpoints", ENDPOINT_COLUMNS);
+    names.set_fragment(
+        "add_endpoint_columns",
+        include_str!("sql/schema/export_endpoint_columns.sql"),
+    );
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
     let tables = names.render(&tables);

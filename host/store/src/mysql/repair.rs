@@ -7,7 +7,8 @@ use outboxd_core::TableName;
 
 use super::literal::{fill, readable_literal};
 use super::migrate::{
-    LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version, with_session,
+    ENDPOINT_COLUMNS, LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version,
+    with_session,
 };
 use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
@@ -24,7 +25,7 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
         [(5, include_str!("sql/schema/create_versions_table.sql"))]
             .into_iter()
             .chain(migrations)
-            .chain([(REPEATABLE_VERSION, VIEWS)]),
+            .chain([(9, ENDPOINT_COLUMNS), (REPEATABLE_VERSION, VIEWS)]),
     )
 });
 

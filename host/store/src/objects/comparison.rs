@@ -73,6 +73,8 @@ pub(crate) struct Comparison {
     pub(crate) is_recorded: bool,
     /// In the order in which the migrations create the objects.
     pub(crate) damage: Vec<Damage>,
+    /// Whether migration 9 has added its columns, which MySQL and SQLite can't do twice.
+    pub(crate) has_endpoint_columns: bool,
     /// Whether a newer outboxd has migrated the outbox.
     is_newer: bool,
     is_rails_database: bool,
@@ -134,6 +136,10 @@ impl Comparison {
             applied,
             is_recorded: recorded.is_some(),
             damage,
+            has_endpoint_columns: catalog.iter().any(|row| {
+                row.name.0 == "sealed_key"
+                    && row.of_table.0.eq_ignore_ascii_case(&table.derived("endpoints"))
+            }),
             is_newer: revision.is_gt(),
             is_rails_database: has_object(catalog, RAILS_TABLE),
         }

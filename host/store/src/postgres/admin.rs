@@ -39,6 +39,10 @@ impl Database for Postgres {
         &self.sql
     }
 
+    fn keys_for_endpoints(&self) -> &crate::EndpointKeys {
+        &self.endpoint_keys
+    }
+
     fn payload_max(&self) -> i64 {
         self.payload_max
     }

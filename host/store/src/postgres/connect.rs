@@ -33,6 +33,7 @@ pub(crate) struct Postgres {
     /// Writes the `grant` statements that a role needs for this outbox.
     pub(crate) privileges: Privileges,
     pub(crate) payload_max: i64,
+    pub(super) endpoint_keys: crate::EndpointKeys,
     pub(crate) on_delivered: OnDelivered,
     /// Wakes the relay when a message may be due.
     pub(crate) signal: Arc<Signal>,
@@ -96,6 +97,7 @@ impl Postgres {
             admin: group(options, Purpose::Admin),
             privileges: Privileges::postgres(options, is_citus),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
+            endpoint_keys: options.endpoint_keys.clone(),
             on_delivered: options.on_delivered,
             signal,
             listener,

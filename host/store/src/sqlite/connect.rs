@@ -51,6 +51,7 @@ pub(crate) struct Sqlite {
     admin: Connections<SqliteConnection>,
     file: DatabaseFile,
     pub(crate) payload_max: i64,
+    pub(super) endpoint_keys: crate::EndpointKeys,
     pub(crate) on_delivered: OnDelivered,
     /// Wakes the relay when a message may be due.
     pub(crate) signal: Arc<Signal>,
@@ -117,6 +118,7 @@ impl Sqlite {
             reads: connections_for(Class::Claim),
             admin: connections_for(Class::Admin),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
+            endpoint_keys: options.endpoint_keys.clone(),
             on_delivered: options.on_delivered,
             signal,
             watch,

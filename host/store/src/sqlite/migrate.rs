@@ -46,6 +46,10 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     },
 ];
 
+/// The part of migration 9 that can't run twice.
+pub(super) const ENDPOINT_COLUMNS: &str =
+    include_str!("../../../../migrations/sqlite/0009_endpoint_columns.sql");
+
 /// The objects that hold no data, such as triggers. They are replaced without a new schema
 /// version whenever the installed ones are older than this binary's `REVISION`.
 pub(super) const REPEATABLE: &str = concat!(
@@ -79,7 +83,7 @@ async fn apply(
     caller: Caller,
 ) -> Result<(Migrated, Procedures), OutboxError> {
     let table = &options.table;
-    let names = Names::sqlite(table).map_err(OutboxError::broken)?;
+    let mut names = Names::sqlite(table).map_err(OutboxError::broken)?;
     let sql = Statements::new(&names);
     // This takes the write lock, so other migrations wait.
     let mut transaction = connection.begin_with("begin immediate").await?;
@@ -114,6 +118,8 @@ async fn apply(
         reject_foreign_tables(&mut transaction, table, OUTBOX_TABLE).await?;
     }
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
+    let has_columns = comparison.has_endpoint_columns;
+    names.set_fragment("add_endpoint_columns", if has_columns { "" } else { ENDPOINT_COLUMNS });
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
@@ -277,7 +283,8 @@ pub(super) async fn read_schema_version(
 
 /// Returns the whole schema as one script.
 pub(crate) fn print(table: &TableName) -> Result<String, OutboxError> {
-    let names = Names::sqlite(table).map_err(OutboxError::broken)?;
+    let mut names = Names::sqlite(table).map_err(OutboxError::broken)?;
+    names.set_fragment("add_endpoint_columns", ENDPOINT_COLUMNS);
     let sql = Statements::new(&names);
     let check =
         schema::check_sql(&names, table, include_str!("sql/schema/check_existing_table.sql"));

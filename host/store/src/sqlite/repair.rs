@@ -10,7 +10,9 @@ use sqlx::{AssertSqlSafe, Connection};
 
 use super::Statements;
 use super::connect::connect_options;
-use super::migrate::{MIGRATIONS, REPEATABLE, execute, read_schema_version, record_version};
+use super::migrate::{
+    ENDPOINT_COLUMNS, MIGRATIONS, REPEATABLE, execute, read_schema_version, record_version,
+};
 use super::open::create;
 use crate::objects::{self, Comparison, Kind, Object};
 use crate::schema::REPEATABLE_VERSION;
@@ -22,6 +24,7 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     // Each SQL file is paired with the schema version from which its objects must exist.
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
+    let migrations = migrations.chain([(9, ENDPOINT_COLUMNS)]);
     // The repeatable files have objects without data, which are replaced without a new version.
     let repeatable = [(REPEATABLE_VERSION, REPEATABLE)];
     let mut objects =

@@ -10,3 +10,4 @@ pub mod plugin;
 pub mod response;
 pub mod settings;
 pub mod signature;
+pub mod slack;

@@ -6,10 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use outboxd_lean as _;
 use outboxd_placeholders::Fields;
 
-use crate::envelope::{data_of, envelope};
+use crate::envelope::{TEST_TOPIC, data_of, envelope};
 use crate::response::{Response, Verdict, verdict};
 use crate::settings::{Format, Settings};
 use crate::signature::{Signatures, signed_content};
+use crate::slack;
 
 wit_bindgen::generate!({ path: "../../../wit/v1", world: "plugin", generate_all });
 
@@ -37,20 +38,16 @@ impl Guest for Webhook {
         let timestamp =
             now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
 
-        if settings.format == Format::Standard {
-            let content_type = fields(&message).content_type().map_err(Failure::Cancel)?;
-            let event_type =
-                settings.event_type.as_ref().map(|event_type| event_type.text(&fields(&message)));
-            let event_type = event_type.transpose().map_err(Failure::Cancel)?;
-            let event_type = event_type.as_deref().unwrap_or(&message.topic);
-            let data = data_of(&message.topic, &message.payload);
-            message.payload = envelope(event_type, message.created_at_ms, data, content_type);
+        let format = host_header(&message, &settings, "outboxd-format");
+        let format = settings.format_for(format).map_err(Failure::Cancel)?;
+        if let Some(body) = formatted(&message, &settings, format)? {
+            message.payload = body;
         }
         let signatures = signatures(&message, &settings, &timestamp)?;
         let request = Request {
             method: settings.method().into(),
             url: settings.url.url(&fields(&message)).map_err(Failure::Cancel)?,
-            headers: headers(&message, &settings, timestamp, &signatures)?,
+            headers: headers(&message, &settings, format, timestamp, &signatures)?,
             body: message.payload,
             timeout_ms: Some(settings.timeout_ms(context::deadline_ms())),
         };
@@ -79,6 +76,39 @@ impl Guest for Webhook {
     }
 }
 
+/// Returns a header that the host sets for an endpoint. In other messages, a producer could set it.
+fn host_header<'a>(message: &'a Message, settings: &Settings, name: &str) -> Option<&'a str> {
+    let found = message.headers.iter().find(|(known, _)| known == name);
+    found.filter(|_| settings.is_for_endpoints).map(|(_, value)| value.as_str())
+}
+
+/// Returns the request's body, unless that is the payload.
+fn formatted(
+    message: &Message,
+    settings: &Settings,
+    format: Format,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let tested_type = host_header(message, settings, "outboxd-test");
+    Ok(match format {
+        Format::Payload => None,
+        Format::Slack => {
+            let summary = host_header(message, settings, "outboxd-summary");
+            Some(slack::body(summary.unwrap_or(&message.topic), tested_type.is_some()))
+        }
+        Format::Standard => {
+            let content_type = fields(message).content_type().map_err(Failure::Cancel)?;
+            let event_type =
+                settings.event_type.as_ref().map(|event_type| event_type.text(&fields(message)));
+            let event_type = event_type.transpose().map_err(Failure::Cancel)?;
+            let event_type = event_type.as_deref().unwrap_or(&message.topic);
+            let is_example = tested_type.is_some_and(|name| name != TEST_TOPIC);
+            let payload = &message.payload;
+            let data = if is_example { payload } else { data_of(&message.topic, payload) };
+            Some(envelope(event_type, message.created_at_ms, data, content_type, is_example))
+        }
+    })
+}
+
 fn fields(message: &Message) -> Fields<'_> {
     Fields {
         id: &message.id,
@@ -92,13 +122,14 @@ fn fields(message: &Message) -> Fields<'_> {
 fn headers(
     message: &Message,
     settings: &Settings,
+    format: Format,
     timestamp: String,
     signatures: &Signatures,
 ) -> Result<Vec<(String, String)>, Failure> {
     let header = |name: &str, value: String| (name.to_string(), value);
     let content_type = fields(message).content_type().map_err(Failure::Cancel)?;
     let content_type =
-        content_type.filter(|_| settings.format == Format::Payload).unwrap_or("application/json");
+        content_type.filter(|_| format == Format::Payload).unwrap_or("application/json");
     let mut headers = vec![
         header("content-type", content_type.into()),
         header("user-agent", concat!("outboxd-webhook/", env!("CARGO_PKG_VERSION")).into()),

@@ -19,6 +19,8 @@ pub enum Format {
     Payload,
     /// See [`crate::envelope`].
     Standard,
+    /// See [`crate::slack`]. Only a customer's endpoint can choose it.
+    Slack,
 }
 
 /// Where to send a message, and how to build and sign the request.
@@ -26,6 +28,9 @@ pub enum Format {
 pub struct Settings {
     /// `url`: the target. Required.
     pub url: Template,
+    /// Whether the target is a customer's endpoint. Only then does the host control the headers
+    /// that name a format and a test.
+    pub is_for_endpoints: bool,
     /// `method`: see [`Settings::method`].
     pub method: Option<&'static str>,
     /// `format`: `payload` (default) or `standard`.
@@ -52,7 +57,10 @@ impl Settings {
         let mut settings = Settings::default();
         for (key, value) in entries {
             match key.as_str() {
-                "url" => settings.url = Template::setting("url", &value)?,
+                "url" => {
+                    settings.url = Template::setting("url", &value)?;
+                    settings.is_for_endpoints = value == "https://endpoint.invalid/";
+                }
                 "method" => settings.method = Some(method(&value)?),
                 "format" => settings.format = format(&value)?,
                 "type" => settings.event_type = Some(Template::setting("type", &value)?),
@@ -77,12 +85,22 @@ impl Settings {
                 "setting `url` is missing: say where to POST, in [settings] of the manifest".into(),
             );
         }
-        if settings.event_type.is_some() && settings.format != Format::Standard {
+        let may_be_standard = settings.format == Format::Standard || settings.is_for_endpoints;
+        if settings.event_type.is_some() && !may_be_standard {
             return Err(
                 "setting `type` requires format = \"standard\"; set that, or leave it out".into()
             );
         }
         Ok(settings)
+    }
+
+    /// Returns the format that an endpoint has `chosen`, or else the default one.
+    pub fn format_for(&self, chosen: Option<&str>) -> Result<Format, String> {
+        match chosen {
+            None => Ok(self.format),
+            Some("slack") => Ok(Format::Slack),
+            Some(name) => format(name).map_err(|_| format!("unknown format {name:?}")),
+        }
     }
 
     /// The request's method. Default `POST`.
@@ -199,6 +217,7 @@ mod tests {
 
         let expected = Settings {
             url: Template::parse("https://a.example/{key}").unwrap(),
+            is_for_endpoints: false,
             method: Some("PUT"),
             format: Format::Standard,
             event_type: Some(Template::parse("{header.type}").unwrap()),

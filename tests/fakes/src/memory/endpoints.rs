@@ -1,9 +1,11 @@
 //! Implements [`OutboxEndpoints`] for the memory store.
 //!
-//! An endpoint's *revision* rises when its URL or its state changes. A relay passes the revision
-//! that it read along with a result, so that a late failure from an old URL changes nothing.
+//! An endpoint's *revision* rises when its URL, its choices or its state change. A relay passes the
+//! revision that it read along with a result, so that a late failure from an old URL changes
+//! nothing. This store has no keys, and seals nothing.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use async_trait::async_trait;
 use outboxd_core::{CopyTopic, Draft, MessageId, State, endpoint_rules as rules};
@@ -15,8 +17,9 @@ use outboxd_store::endpoints::stored_text;
 use outboxd_store::row::milliseconds;
 use outboxd_store::text::Text;
 use outboxd_store::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
-    NewEndpoint, OutboxEndpoints, OutboxError,
+    Deliveries, Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointKeys,
+    EndpointState, EndpointTarget, KeyUse, NewEndpoint, OutboxEndpoints, OutboxError, SealedPage,
+    Sealing,
 };
 
 pub(super) struct StoredEndpoint {
@@ -24,6 +27,8 @@ pub(super) struct StoredEndpoint {
     headers: BTreeMap<String, String>,
     /// The current secret, followed by the previous one.
     secrets: Vec<String>,
+    /// Whether its current outage has had a notice.
+    has_failure_notice: bool,
 }
 
 impl StoredEndpoint {
@@ -36,24 +41,32 @@ impl StoredEndpoint {
         let is_in_grace_period = endpoint.previous_secret_expires_at_ms.is_some();
         let secret_count = if is_in_grace_period { 2 } else { 1 };
         let secrets = self.secrets.iter().take(secret_count).cloned().collect();
-        EndpointTarget { endpoint, headers: self.headers.clone(), secrets, now_ms }
+        let has_failure_notice = self.has_failure_notice && endpoint.failing_since_ms.is_some();
+        EndpointTarget {
+            endpoint,
+            headers: self.headers.clone(),
+            secrets,
+            open_error: None,
+            has_failure_notice,
+            now_ms,
+        }
     }
 
     fn apply(&mut self, change: EndpointChange, now_ms: i64) {
         let endpoint = &mut self.endpoint;
         let is_enabled = endpoint.state == EndpointState::Enabled;
         match change {
-            EndpointChange::Update { url, topics, headers } => {
-                if let Some(url) = url.filter(|url| *url != endpoint.url) {
-                    endpoint.url = url;
+            EndpointChange::Update { url, topics, headers, config } => {
+                let old = endpoint.clone();
+                endpoint.url = url.unwrap_or_else(|| old.url.clone());
+                endpoint.topics = topics.unwrap_or_else(|| old.topics.clone());
+                endpoint.config = config.unwrap_or_else(|| old.config.clone());
+                if *endpoint != old {
                     endpoint.revision += 1;
                     if is_enabled {
                         endpoint.failing_since_ms = None;
                         endpoint.last_error = None;
                     }
-                }
-                if let Some(topics) = topics {
-                    endpoint.topics = topics;
                 }
                 if let Some(headers) = headers {
                     self.headers = headers;
@@ -94,7 +107,7 @@ impl Table {
             return Err(OutboxError::refused(rules::TOO_MANY));
         }
         let now_ms = self.now();
-        let NewEndpoint { tenant, url, topics, headers, secret } = new.clone();
+        let NewEndpoint { tenant, url, topics, headers, secret, config } = new.clone();
         let endpoint = Endpoint {
             id: id.into(),
             tenant,
@@ -102,6 +115,7 @@ impl Table {
             topics,
             // `target_at` fills these in.
             header_names: Vec::new(),
+            config: config.unwrap_or_else(|| "{}".into()),
             state: EndpointState::Enabled,
             disabled_at_ms: None,
             disabled_reason: None,
@@ -112,8 +126,10 @@ impl Table {
             created_at_ms: now_ms,
             updated_at_ms: now_ms,
         };
-        self.endpoints
-            .insert(id.into(), StoredEndpoint { endpoint, headers, secrets: vec![secret] });
+        self.endpoints.insert(
+            id.into(),
+            StoredEndpoint { endpoint, headers, secrets: vec![secret], has_failure_notice: false },
+        );
         Ok(())
     }
 
@@ -179,7 +195,10 @@ impl OutboxEndpoints for MemoryStore {
     ) -> Result<(), OutboxError> {
         let mut table = self.table();
         let now_ms = table.now();
-        if let Some(StoredEndpoint { endpoint, .. }) = table.unchanged_endpoint(id, revision) {
+        if let Some(StoredEndpoint { endpoint, has_failure_notice, .. }) =
+            table.unchanged_endpoint(id, revision)
+        {
+            *has_failure_notice &= endpoint.failing_since_ms.is_some();
             endpoint.failing_since_ms.get_or_insert(now_ms);
             endpoint.last_error = Some(stored_text(error));
         }
@@ -210,6 +229,41 @@ impl OutboxEndpoints for MemoryStore {
         // Wake the relay, to deliver the notification.
         self.signal.raise();
         Ok(true)
+    }
+
+    async fn notify_of_failing_endpoint(
+        &self,
+        id: &str,
+        revision: i64,
+        notification: &Draft,
+    ) -> Result<bool, OutboxError> {
+        let mut table = self.table();
+        let Some(stored) = table.unchanged_endpoint(id, revision) else { return Ok(false) };
+        if stored.has_failure_notice || stored.endpoint.failing_since_ms.is_none() {
+            return Ok(false);
+        }
+        stored.has_failure_notice = true;
+        table.insert(message(notification.clone()));
+        self.signal.raise();
+        Ok(true)
+    }
+
+    fn endpoint_keys(&self) -> &EndpointKeys {
+        static NONE: LazyLock<EndpointKeys> = LazyLock::new(EndpointKeys::default);
+        &NONE
+    }
+
+    async fn seal_endpoints(&self, _: Sealing, _: &str) -> Result<SealedPage, OutboxError> {
+        Err(OutboxError::refused("the memory store has no keys"))
+    }
+
+    async fn endpoints_by_key(&self) -> Result<Vec<KeyUse>, OutboxError> {
+        let count = self.table().endpoints.len() as u64;
+        Ok(Vec::from_iter((count > 0).then_some(KeyUse {
+            key: None,
+            endpoints: count,
+            plain: count,
+        })))
     }
 
     /// Only the databases resume early. Here, such messages wait for their next retry.
@@ -245,6 +299,7 @@ impl OutboxEndpoints for MemoryStore {
         &self,
         id: &str,
         tenant: &str,
+        which: Deliveries,
         before: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, OutboxError> {
@@ -255,6 +310,7 @@ impl OutboxEndpoints for MemoryStore {
                 && row.key.as_deref() == Some(id)
                 && row.headers.get(rules::TENANT_HEADER).is_some_and(|own| own == tenant)
                 && before.is_none_or(|before| **copy_id < before)
+                && (which == Deliveries::All || has_failed(row))
         });
         Ok(copies.take(limit as usize).map(|(id, row)| delivery(*id, row, table.now())).collect())
     }
@@ -262,6 +318,14 @@ impl OutboxEndpoints for MemoryStore {
 
 pub(super) fn message(Draft { topic, key, payload, headers, .. }: Draft) -> MemoryMessage {
     MemoryMessage { topic, key, payload: payload.into(), headers, ..MemoryMessage::default() }
+}
+
+fn has_failed(row: &Row) -> bool {
+    let has_cause = row.reason.is_some() || row.state == State::Dead;
+    has_cause
+        && row.state != State::Delivered
+        && !super::admin::is_discarded(row)
+        && !row.has_only_waited()
 }
 
 fn delivery(id: MessageId, row: &Row, now: i64) -> EndpointDelivery {

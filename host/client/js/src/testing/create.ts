@@ -6,6 +6,7 @@ import { columns } from '../rows.js';
 import { channelName, type Database, derivedName, qualifiedName, quoted, tableParts } from '../table.js';
 import { SCHEMA } from './schema.js';
 
+const ER_DUP_FIELDNAME = '1060';
 const ER_UNSUPPORTED_PS = '1295';
 const ER_LOCK_DEADLOCK = '1213';
 /** One of the parallel test workers wins each deadlock, so few attempts are needed. */
@@ -49,7 +50,7 @@ async function isCreated(adapter: Adapter, table: string): Promise<boolean> {
   return true;
 }
 
-/** Each statement can run twice. A deadlock with another worker may undo several of them, so all run again. */
+/** Each statement can run twice, or finds that its column exists. A deadlock with another worker may undo several of them, so all run again. */
 async function createOnMySql(adapter: Adapter, statements: string[]): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -66,7 +67,7 @@ async function runOnMySql({ query }: Adapter, statements: string[]): Promise<voi
       await query(sql, []);
     } catch (error) {
       // Prisma prepares every statement, which MySQL cannot do for procedures. This client does not call them.
-      if (!hasCode(error, ER_UNSUPPORTED_PS)) throw error;
+      if (!hasCode(error, ER_UNSUPPORTED_PS) && !hasCode(error, ER_DUP_FIELDNAME)) throw error;
     }
   }
   // The tables are committed already, and a rollback must not separate them from their version.

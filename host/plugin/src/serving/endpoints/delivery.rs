@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::endpoints::{Endpoints, Recipient};
 use outboxd_base::plugins::{CallControl, CallResult, Handler};
+use outboxd_base::redact;
 use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::{
-    Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCopy, EndpointPolicy,
-    FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
+    Blame, Claim, Contact, DisableCause, Draft, EndpointAttempt, EndpointNotice, EndpointPolicy,
+    FailingEndpoints, HealthChange, Outcome, Reason, Routing, Target, one_line,
 };
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -24,6 +25,7 @@ pub(crate) struct EndpointDelivery {
     inner: Arc<dyn Handler>,
     version: Arc<Version>,
     policy: EndpointPolicy,
+    routing: Routing,
     /// What this relay has seen of the endpoints that are failing.
     failing_endpoints: Mutex<FailingEndpoints>,
 }
@@ -43,12 +45,11 @@ impl Handler for EndpointDelivery {
             Ok(endpoint) => Arc::new(endpoint),
             Err(refused) => return *refused,
         };
-        // The plugin sees the copy with the original's ID, topic and key.
-        let restored = Arc::new(Claim {
-            message: EndpointCopy::restore(&claim.message),
-            replay: claim.replay.clone(),
-            ..**claim
-        });
+        let message = match self.routing.webhook(&claim.message, endpoint.choices.borrowed()) {
+            Ok(message) => message,
+            Err((reason, error)) => return dead_letter(reason, error),
+        };
+        let restored = Arc::new(Claim { message, replay: claim.replay.clone(), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
         let mut result = self.inner.attempt(&restored, previous, call).await;
         if result.paced.is_held_back() {
@@ -82,8 +83,15 @@ impl Handler for EndpointDelivery {
             self.policy.disable_after,
             max_attempts,
         );
+        let needs_notice = change.is_none()
+            && !endpoint.has_failure_notice
+            && attempt.needs_notice(observed_by_this_relay, self.policy.warn_after, max_attempts);
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut result.outcome).await;
+        }
+        if needs_notice {
+            let notice = self.notice(&endpoint, |notice| notice.failing());
+            warn_if_unrecorded(&endpoint, endpoints.notify_of_failure(&endpoint, notice).await);
         }
         result
     }
@@ -101,12 +109,13 @@ impl EndpointDelivery {
             inner,
             version: version.clone(),
             policy,
+            routing: version.manifest.routing(&version.name),
             failing_endpoints: Mutex::default(),
         })
     }
 
-    /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a
-    /// deletion apply to waiting copies. The error is the attempt's result if the copy can't be
+    /// Loads the copy's endpoint anew for each attempt, so that all of its changes apply to
+    /// waiting copies. The error is the attempt's result if the copy can't be
     /// sent.
     async fn load(
         &self,
@@ -186,10 +195,17 @@ impl EndpointDelivery {
                 disabled.map(drop)
             }
         };
-        if let Err(error) = written {
-            let Recipient { id, tenant, .. } = endpoint;
-            tracing::warn!(endpoint = %id, "cannot record the health of endpoint {id:?} of tenant {tenant:?}: {error}");
-        }
+        warn_if_unrecorded(endpoint, written);
+    }
+
+    fn notice(&self, endpoint: &Recipient, kind: impl Fn(&EndpointNotice<'_>) -> Draft) -> Draft {
+        kind(&EndpointNotice {
+            endpoint: &endpoint.id,
+            tenant: &endpoint.tenant,
+            source: &self.policy.tenant,
+            masked_url: &redact::masked_endpoint_url(&endpoint.url),
+            contact: *endpoint.contact.lock(),
+        })
     }
 
     /// Disables the endpoint, and returns whether that took effect.
@@ -201,14 +217,19 @@ impl EndpointDelivery {
     ) -> Result<bool, String> {
         let Recipient { id, tenant, .. } = endpoint;
         let reason = cause.as_str();
-        let disabled = endpoints
-            .disable(endpoint, reason, cause.notification(id, tenant, &self.policy.tenant))
-            .await?;
+        let notice = self.notice(endpoint, |notice| notice.disabled(cause));
+        let disabled = endpoints.disable(endpoint, reason, notice).await?;
         if disabled {
             counter!("outboxd_endpoints_disabled_total", "reason" => reason).increment(1);
             tracing::warn!(endpoint = %id, reason, "endpoint {id:?} of tenant {tenant:?} was disabled: {reason}");
         }
         Ok(disabled)
+    }
+}
+
+fn warn_if_unrecorded(Recipient { id, tenant, .. }: &Recipient, written: Result<(), String>) {
+    if let Err(error) = written {
+        tracing::warn!(endpoint = %id, "cannot record the health of endpoint {id:?} of tenant {tenant:?}: {error}");
     }
 }
 

@@ -12,8 +12,8 @@ use outboxd_core::endpoint_rules::{
 };
 use outboxd_core::failure::{Previous, is_dead_letter_event};
 use outboxd_core::{
-    Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource,
-    endpoint_wants_event, one_line,
+    Claim, EndpointCopy, EndpointEvent, FollowUp, Lineage, Original, Outcome, Reason, TenantSource,
+    one_line,
 };
 
 use super::{NO_OUTBOX, dead_letter};
@@ -113,16 +113,14 @@ impl EndpointFanOut {
             FollowUp::EndpointCopy(copy)
         };
         let types = self.version.manifest.event_types.as_ref();
-        let event_type = types.and_then(|types| types.of(topic, &message.headers)).unwrap_or(topic);
+        let event = EndpointEvent::new(topic, &message.headers, message.payload.as_bytes(), types);
         // Disabled endpoints get copies too. Those become dead letters, so they can be resent even
         // after retention has deleted the delivered original.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
-            .filter(|endpoint| {
-                only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id)
-            })
-            .filter(|endpoint| is_test || endpoint_wants_event(&endpoint.topics, topic, event_type))
-            .map(|endpoint| copy_for(&endpoint.id))
+            .filter(|(id, _)| only_endpoint.is_none_or(|only_endpoint| only_endpoint == id))
+            .filter(|(_, choices)| choices.borrowed().wants(&event))
+            .map(|(id, _)| copy_for(id))
             .collect();
         let mut response_excerpt = None;
         if follow_ups.is_empty() {
@@ -130,7 +128,7 @@ impl EndpointFanOut {
                 .increment(1);
             let matched_by = if types.is_some() { "type" } else { "topic" };
             response_excerpt = Some(format!(
-                "tenant {:?} has no endpoint for this {matched_by}",
+                "tenant {:?} has no endpoint for this {matched_by}, or none whose filter matches",
                 one_line(tenant, 80)
             ));
         }

@@ -39,8 +39,9 @@ pub(super) const PROCEDURES: &[Procedure] = procedures! {
     cancel_id 35
     replace 34
     publish_binary 19
-    endpoint_add 36
-    endpoint_update 37
+    endpoint_add 43
+    endpoint_update 44
+    endpoint_configure 45
     endpoint_rotate 38
     endpoint_disable 39
     endpoint_enable 40

@@ -6,5 +6,8 @@
 --   ?5 topics
 --   ?6 headers
 --   ?7 secret
-insert ignore into {endpoints} (id, tenant, slot, url, topics, headers, secret)
-values (?1, ?2, ?3, ?4, convert(?5 using utf8mb4), convert(?6 using utf8mb4), ?7)
+--   ?8 config
+--   ?9 ciphertext, or null
+--   ?10 the ID of its key
+insert ignore into {endpoints} (id, tenant, slot, url, topics, headers, secret, config, sealed, sealed_key, is_sealed)
+values (?1, ?2, ?3, ?4, convert(?5 using utf8mb4), convert(?6 using utf8mb4), ?7, convert(?8 using utf8mb4), ?9, ?10, ?9 is not null)

@@ -3,6 +3,7 @@
 --   ?2 the last message ID of the previous page
 --   ?3 maximum number of messages
 --   ?4 tenant
+--   ?5 1 for only the failed ones, or else 0
 -- The IDs are sorted from the index alone, so only the page's rows are read.
 select
     lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as id,
@@ -23,5 +24,6 @@ where k.`key` = ?1
     and k.topic like '%/@endpoints'
     and k.id < unhex(replace(?2, '-', ''))
     and cast(json_unquote(json_extract(m.headers, '$."outboxd-tenant"')) as binary) = ?4
+    and (?5 = 0 or m.state <> 'delivered' and coalesce(m.reason <> 'discarded', m.state = 'dead') and not {has_only_waited})
 order by k.id desc
 limit ?3

@@ -1,4 +1,4 @@
 -- Endpoints with their secrets: ?1 IDs.
-select secret, previous_secret, {endpoint_columns}
+select {secret_columns}, {endpoint_columns}
 from {endpoints} force index (primary)
 where id in (?1)

@@ -3,6 +3,7 @@
 --   $2 the last message ID of the previous page
 --   $3 maximum number of messages
 --   $4 tenant
+--   $5 1 for only the failed ones, or else 0
 select
     m.id::text as id,
     m.headers ->> 'outboxd-original' as original_id,
@@ -21,5 +22,6 @@ where m.topic like '%/@endpoints'
     and m.key = $1
     and m.id::text < $2
     and m.headers ->> 'outboxd-tenant' = $4
+    and ($5::bigint = 0 or m.state <> 'delivered' and coalesce(m.reason <> 'discarded', m.state = 'dead') and not {has_only_waited})
 order by m.id::text desc
 limit $3

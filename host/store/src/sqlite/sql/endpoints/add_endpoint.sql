@@ -6,6 +6,9 @@
 --   ?5 topics
 --   ?6 headers
 --   ?7 secret
-insert into {endpoints} (id, tenant, slot, url, topics, headers, secret)
-values (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+--   ?8 config
+--   ?9 ciphertext, or null
+--   ?10 the ID of its key
+insert into {endpoints} (id, tenant, slot, url, topics, headers, secret, config, sealed, sealed_key, is_sealed)
+values (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?9 is not null)
 on conflict (tenant, slot) do nothing

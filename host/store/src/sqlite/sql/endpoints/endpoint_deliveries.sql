@@ -3,6 +3,7 @@
 --   ?2 the last message ID of the previous page
 --   ?3 maximum number of messages
 --   ?4 tenant
+--   ?5 1 for only the failed ones, or else 0
 select
     m.id,
     cast(m.headers ->> 'outboxd-original' as text) as original_id,
@@ -19,5 +20,6 @@ where m.topic glob '*/@endpoints'
     and m.key = ?1
     and m.id < ?2
     and m.headers ->> 'outboxd-tenant' = ?4
+    and (?5 = 0 or m.state <> 'delivered' and coalesce(m.reason <> 'discarded', m.state = 'dead') and not {has_only_waited})
 order by m.id desc
 limit ?3

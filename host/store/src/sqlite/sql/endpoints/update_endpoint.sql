@@ -1,15 +1,13 @@
--- Updates an endpoint, and keeps the old value of each parameter that is null.
+-- Updates an endpoint's topics and config, and keeps the old value of each that is null.
 --   ?1 ID
---   ?2 URL
+--   ?2 1 if its URL, topics or config change, which clears its failures, or else 0
 --   ?3 topics
---   ?4 headers
--- A new URL has not failed yet, so it clears the endpoint's failures.
+--   ?4 config
 update {endpoints}
-set failing_since = case when url <> ?2 and state = 'enabled' then null else failing_since end,
-    last_error = case when url <> ?2 and state = 'enabled' then null else last_error end,
-    revision = revision + case when url <> ?2 then 1 else 0 end,
-    url = coalesce(?2, url),
+set failing_since = case when ?2 = 1 and state = 'enabled' then null else failing_since end,
+    last_error = case when ?2 = 1 and state = 'enabled' then null else last_error end,
+    revision = revision + ?2,
     topics = coalesce(?3, topics),
-    headers = coalesce(?4, headers),
+    config = coalesce(?4, config),
     updated_at = {now}
 where id = ?1

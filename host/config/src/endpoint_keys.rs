@@ -1,0 +1,70 @@
+//! Reads `endpoint_keys`, the keys that seal the secrets of customers' endpoints.
+
+use outboxd_base::redact;
+use outboxd_base::toml_reader::Reader;
+use outboxd_store::EndpointKeys;
+use secrecy::{ExposeSecret as _, SecretString};
+
+use super::environment::Environment;
+use super::resolve::Purpose;
+use super::secret::{available_value_in, value_in};
+
+const KEY: &str = "endpoint_keys";
+
+pub(super) fn read(reader: &Reader, environment: &Environment, purpose: Purpose) -> EndpointKeys {
+    let read = |table: &Reader| match purpose {
+        Purpose::Plugins => value_in(table, environment, |why| reader.error(KEY, why)),
+        Purpose::Outbox => available_value_in(table, environment),
+    };
+    // Read every table, or the keys of the later ones would be reported as unknown.
+    let texts = Vec::from_iter(reader.tables(KEY).iter().map(read));
+    let Some(texts) = texts.into_iter().collect::<Option<Vec<SecretString>>>() else {
+        return EndpointKeys::unavailable();
+    };
+    EndpointKeys::parse(texts.iter().map(|text| text.expose_secret()), redact::masked_endpoint_url)
+        .map_err(|why| reader.error(KEY, why))
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::{Overrides, resolve};
+
+    fn keys(setting: &str, purpose: Purpose) -> Result<EndpointKeys, Vec<String>> {
+        let values = [("GOOD", EndpointKeys::generate().unwrap()), ("BAD", "canary".into())];
+        let environment = Environment::from_iter(values.map(|(name, value)| (name.into(), value)));
+        let text = format!("{KEY} = {setting}");
+        let file = Some((Path::new("outboxd.toml"), &*text));
+        let config = resolve(file, Overrides::default(), &environment, purpose);
+        config
+            .map(|config| config.endpoint_keys)
+            .map_err(|errors| errors.iter().map(ToString::to_string).collect())
+    }
+
+    #[test]
+    fn a_mistake_gets_one_error_without_the_key() {
+        for (setting, expected) in [
+            ("['canary']", "list of tables"),
+            ("'canary'", "list of tables"),
+            ("{ env = 'GOOD' }", "list of tables"),
+            ("[{}]", "write either"),
+            ("[{ env = 'GOOD' }, { env = 'BAD' }]", "key 2 is not 32 bytes"),
+            ("[{ env = 'MISSING' }, { env = 'GOOD' }]", "is not set"),
+        ] {
+            let errors = keys(setting, Purpose::Plugins).unwrap_err();
+
+            assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
+            assert!(!errors[0].contains("canary"), "{errors:?}");
+        }
+    }
+
+    #[test]
+    fn a_command_never_seals_with_the_second_key() {
+        let keys = keys("[{ env = 'MISSING' }, { env = 'GOOD' }]", Purpose::Outbox).unwrap();
+
+        assert!(keys.first_id().unwrap_err().contains("missing on this machine"));
+    }
+}

@@ -1,0 +1,25 @@
+-- Replaces an endpoint's URL, headers and secrets, and matches no row if it has changed since it
+-- was read. It compares the values themselves, so that no concurrent write can be lost.
+--   ?1 ID
+--   ?2 the time of its last change in milliseconds since the epoch
+--   ?3 to ?7 its URL, headers, secret, previous secret and ciphertext, as they were read
+--   ?8 to ?11 the new URL, headers, secret and previous secret
+--   ?12 the end of the grace period in milliseconds since the epoch
+--   ?13 the new ciphertext, or null
+--   ?14 the ID of its key
+update {endpoints}
+set url = convert(?8 using utf8mb4),
+    headers = convert(?9 using utf8mb4),
+    secret = ?10,
+    previous_secret = ?11,
+    previous_secret_expires_at = timestamp '1970-01-01 00:00:00.000000' + interval ?12 * 1000 microsecond,
+    sealed = ?13,
+    sealed_key = ?14,
+    is_sealed = ?13 is not null
+where id = ?1
+    and timestampdiff(microsecond, '1970-01-01', updated_at) div 1000 = ?2
+    and url = ?3
+    and headers = ?4
+    and secret = ?5
+    and previous_secret <=> ?6
+    and sealed <=> ?7

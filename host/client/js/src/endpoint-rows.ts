@@ -4,12 +4,27 @@ import { base64 } from './mysql.js';
 import { firstColumn } from './rows.js';
 import { type Database, qualifiedName } from './table.js';
 
+/** An integer that a `number` can't hold exactly is a `bigint`. */
+export type FilterValue = string | number | bigint | boolean;
+
+export interface EndpointConfig {
+  /** Each field, such as `payload.region`, must have one of its values, or lie in its range. */
+  filter?:
+    | Record<string, FilterValue | readonly FilterValue[] | { min?: number | bigint; max?: number | bigint }>
+    | null
+    | undefined;
+  /** One of the manifest's `endpoints.formats`. */
+  format?: string | null | undefined;
+}
+
 /** A customer's webhook endpoint, without its secrets. */
 export interface Endpoint {
   id: string;
   url: string;
   topics: string[];
+  /** Once the endpoint is sealed, `[secret]` stands for each value, and for any credential in `url`. */
   headers: Record<string, string>;
+  config: EndpointConfig;
   state: 'enabled' | 'disabled';
   disabledAt: Date | null;
   disabledReason: string | null;
@@ -21,7 +36,7 @@ export interface Endpoint {
   createdAt: Date;
 }
 
-const TEXTS = ['id', 'url', 'topics', 'headers', 'state', 'disabledReason', 'lastError'];
+const TEXTS = ['id', 'url', 'topics', 'headers', 'config', 'state', 'disabledReason', 'lastError'];
 const TIMES = ['disabledAt', 'failingSince', 'previousSecretExpiresAt', 'createdAt'];
 
 export function selectEndpoints(database: Database, table: string, tenant: string): Parameters<Execute> {
@@ -49,9 +64,15 @@ function fields(inMilliseconds: (column: string) => string): string {
 }
 
 function parse(text: string): Endpoint {
-  const row = JSON.parse(text);
+  const row = JSON.parse(text, exactInteger);
+  row.config ??= {};
   for (const name of TIMES) row[name] = row[name] === null ? null : new Date(row[name]);
   // Only PostgreSQL stores these as more than text.
-  for (const name of ['topics', 'headers']) if (typeof row[name] === 'string') row[name] = JSON.parse(row[name]);
+  for (const name of ['topics', 'headers', 'config'])
+    if (typeof row[name] === 'string') row[name] = JSON.parse(row[name], exactInteger);
   return row;
+}
+
+function exactInteger(_name: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
+  return /^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value;
 }

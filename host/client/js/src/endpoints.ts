@@ -7,7 +7,7 @@
  */
 import { adapterOf } from './adapters/index.js';
 import type { AsyncConnection, Connection, SyncConnection } from './connections.js';
-import { type Endpoint, parseEndpoints, selectEndpoints } from './endpoint-rows.js';
+import { type Endpoint, type EndpointConfig, parseEndpoints, selectEndpoints } from './endpoint-rows.js';
 import { causes, EndpointNotFound, InvalidEndpoint } from './errors.js';
 import { checkText, milliseconds } from './message.js';
 import { checkOptions } from './options.js';
@@ -15,7 +15,7 @@ import { callRoutine, withAdvice } from './routines.js';
 import { derivedName } from './table.js';
 import { builtinType } from './values.js';
 
-export type { Endpoint };
+export type { Endpoint, EndpointConfig };
 
 /** A promise, except with better-sqlite3 and node:sqlite. */
 export type Result<On, Value> = On extends SyncConnection ? Value : Promise<Value>;
@@ -75,6 +75,14 @@ export function add<On extends InTransaction>(connection: On, endpoint: NewEndpo
 /** Changes what is given. Waiting deliveries go to the new URL. */
 export function update<On extends InTransaction>(connection: On, change: EndpointRef & EndpointSettings): Result<On, undefined> {
   return call(connection, 'update', change, settings(change), () => undefined);
+}
+
+/** Replaces the endpoint's filter and format. */
+export function configure<On extends InTransaction>(
+  connection: On,
+  change: EndpointRef & { config: EndpointConfig },
+): Result<On, undefined> {
+  return call(connection, 'configure', change, { config: JSON.stringify(change.config ?? null, configValue) }, () => undefined);
 }
 
 /** Replaces the secret and returns the new one. */
@@ -182,6 +190,17 @@ function settings({ url, topics, headers }: EndpointSettings): Record<string, st
     topics: topics == null ? null : JSON.stringify(topics.map((topic) => text('topic', topic))),
     headers: headers == null ? null : JSON.stringify(Object.fromEntries(pairs)),
   };
+}
+
+/** Refuses what `JSON.stringify` would turn into an empty or missing filter, which matches every event. */
+function configValue(name: string, value: unknown): unknown {
+  text('config', name);
+  if (typeof value === 'bigint') return (JSON as JSON & { rawJSON(text: string): unknown }).rawJSON(String(value));
+  if (typeof value === 'string') return text('config', value);
+  const isUnset = value === null || (value === undefined && !name.startsWith('payload.'));
+  if (isUnset || Number.isFinite(value) || typeof value === 'boolean') return value;
+  if (typeof value === 'object' && ['Object', 'Array'].includes(builtinType(value))) return value;
+  throw new InvalidEndpoint('invalid endpoint config: pass a plain object of JSON values');
 }
 
 /** MariaDB before 10.10 cannot generate one. */

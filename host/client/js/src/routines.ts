@@ -25,7 +25,7 @@ const VARIABLES: Partial<Record<Routine, string[]>> = {
   endpoint_test: ['id'],
 };
 const POSTGRES_TOPICS = `case when n ->> 'topics' is not null then array(select json_array_elements_text(cast(n ->> 'topics' as json))) end`;
-const POSTGRES_TYPES: Record<string, string> = { payload: 'json', headers: 'jsonb' };
+const POSTGRES_TYPES: Record<string, string> = { payload: 'json', headers: 'jsonb', config: 'jsonb' };
 
 /** The unfinished call of each connection. Calls take turns, because a second statement reads the result. */
 const unfinished = new WeakMap<object, Promise<unknown>>();

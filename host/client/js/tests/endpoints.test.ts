@@ -11,6 +11,7 @@ import { TESTED_DRIVERS } from './stages.js';
 const table = 'cancellable';
 const url = 'https://acme.example/hooks?a=$1&b=:c';
 const secret = `whsec_${'c2VjcmV0'.repeat(4)}`;
+const config = { filter: { 'payload.city': ['Köln $1 ?', '\\u0000'], 'payload.id': { min: 2n ** 53n + 1n } }, format: 'slack' };
 const HOUR_MS = 3_600_000;
 
 for (const [name, driver] of TESTED_DRIVERS) {
@@ -28,6 +29,7 @@ for (const [name, driver] of TESTED_DRIVERS) {
       const both = [endpoints.add(connection, { ...of, url }), endpoints.add(connection, { ...of, url })];
       const [first, second] = [yield both[0], yield both[1]] as endpoints.AddedEndpoint[];
       assert.notEqual(first?.id, second?.id);
+      yield endpoints.configure(connection, { ...own, config });
       yield endpoints.delete(connection, own);
       throw new RangeError('roll back');
     }
@@ -41,6 +43,12 @@ for (const [name, driver] of TESTED_DRIVERS) {
     );
     assert.match(added.secret, /^whsec_[A-Za-z0-9+/]{32}$/);
 
+    assert.deepEqual(listed[0]?.config, {});
+    await alone((tx) => endpoints.configure(tx, { ...own, config }));
+    await assert.rejects(
+      alone((tx) => endpoints.configure(tx, { ...own, config: { filter: { 'payload.city': [] } } })),
+      { name: 'InvalidEndpoint', message: /^invalid endpoint filter: give each field a value.* 9\}$/ },
+    );
     await alone((tx) => endpoints.update(tx, { ...own, headers: {} }));
     assert.equal(await alone((tx) => endpoints.rotate(tx, { ...own, graceMs: 2 * HOUR_MS, secret })), secret);
     const sent = await alone((tx) => endpoints.sendTest(tx, own));
@@ -49,6 +57,7 @@ for (const [name, driver] of TESTED_DRIVERS) {
     await alone((tx) => endpoints.disable(tx, { ...own, reason: 'ünpaid' }));
     const found = await alone((tx) => endpoints.get(tx, own));
     assert.deepEqual([found?.url, found?.headers, found?.state, found?.disabledReason], [url, {}, 'disabled', 'ünpaid']);
+    assert.deepEqual(found?.config, config);
     assert.equal(Math.round((Number(found?.previousSecretExpiresAt) - Date.now()) / HOUR_MS), 2);
 
     const disabled = { name: 'InvalidEndpoint', message: 'the endpoint is disabled; enable it before you send a test event' };
@@ -82,5 +91,13 @@ test('bad input gets one line', () => {
   for (const [options, message] of cases) {
     const add = () => endpoints.add({} as PgClient, { tenant: 'acme', url, ...options });
     assert.throws(add, { name: 'InvalidEndpoint', message });
+  }
+});
+
+test('a filter that JSON would change is refused', () => {
+  const filters = [new Map([['payload.a', 1]]), { 'payload.a': undefined }, { 'payload.a': Number.NaN }, { 'payload.a': '\0' }];
+  for (const filter of filters) {
+    const change = { tenant: 'acme', id: 'ep_1', config: { filter } as endpoints.EndpointConfig };
+    assert.throws(() => endpoints.configure({} as PgClient, change), { name: 'InvalidEndpoint', message: /config/ });
   }
 });

@@ -7,7 +7,20 @@ from uuid import UUID
 from . import drivers, endpoint_calls
 from .endpoint_calls import AddedEndpoint, Endpoint
 
-__all__ = ["AddedEndpoint", "Endpoint", "add", "delete", "disable", "enable", "get", "list", "rotate", "send_test", "update"]
+__all__ = [
+    "AddedEndpoint",
+    "Endpoint",
+    "add",
+    "configure",
+    "delete",
+    "disable",
+    "enable",
+    "get",
+    "list",
+    "rotate",
+    "send_test",
+    "update",
+]
 
 
 async def add(
@@ -36,6 +49,11 @@ async def update(
 ) -> None:
     """`outboxd_client.endpoints.update` for an async connection or session."""
     await drivers.publish_async(connection, endpoint_calls.update(table, tenant, id, url, topics, headers))
+
+
+async def configure(connection: object, tenant: str, id: str, config: Mapping[str, object], *, table: str = "outbox") -> None:
+    """`outboxd_client.endpoints.configure` for an async connection or session."""
+    await drivers.publish_async(connection, endpoint_calls.configure(table, tenant, id, config))
 
 
 async def rotate(

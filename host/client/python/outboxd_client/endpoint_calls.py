@@ -19,7 +19,7 @@ from .statements import Placeholders
 from .table import derived_name, qualified_name
 
 _REFUSAL = re.compile(r"(?:^|: )((?:invalid endpoint |endpoint not found|the tenant already has |the endpoint is disabled).*)")
-_TEXTS = ("id", "url", "topics", "headers", "state", "disabled_reason", "last_error")
+_TEXTS = ("id", "url", "topics", "headers", "config", "state", "disabled_reason", "last_error")
 _TIMES = ("disabled_at", "failing_since", "previous_secret_expires_at", "created_at")
 
 
@@ -40,6 +40,9 @@ class Endpoint:
     url: str
     topics: list[str]
     headers: dict[str, str] = field(repr=False)
+    """Once the endpoint is sealed, `[secret]` stands for each value, and for any credential in `url`."""
+    config: dict[str, Any]
+    """Its `filter` and its `format`."""
     state: Literal["enabled", "disabled"]
     disabled_at: datetime | None
     disabled_reason: str | None
@@ -122,6 +125,16 @@ def update(
     table: str, tenant: str, id: str, url: str | None, topics: Iterable[str] | None, headers: Mapping[str, str] | None
 ) -> Call[None]:
     return _change(table, "update", tenant, id, _target(url, topics, headers), _nothing)
+
+
+def configure(table: str, tenant: str, id: str, config: Mapping[str, object]) -> Call[None]:
+    try:
+        text = json.dumps(config, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+    except TypeError, ValueError:
+        raise InvalidEndpoint("invalid endpoint config: pass a dict of JSON values") from None
+    # PostgreSQL would refuse an escaped NUL with an error of its own.
+    _text("config", text.replace("\\\\", "").replace("\\u0000", "\0"))
+    return _change(table, "configure", tenant, id, {"config": text}, _nothing)
 
 
 def rotate(table: str, tenant: str, id: str, grace: timedelta | None, secret: str | None) -> Call[str]:
@@ -207,8 +220,10 @@ def _endpoints(result: str) -> list[Endpoint]:
     def convert(name: str, value: Any) -> Any:
         if name in _TIMES and value is not None:
             return datetime.fromtimestamp(value / 1000, UTC)
+        if name == "config" and value is None:
+            return {}
         # Only PostgreSQL stores these as more than text.
-        return json.loads(value) if name in ("topics", "headers") and isinstance(value, str) else value
+        return json.loads(value) if name in ("topics", "headers", "config") and isinstance(value, str) else value
 
     endpoints = (Endpoint(**{name: convert(name, value) for name, value in row.items()}) for row in json.loads(result))
     return sorted(endpoints, key=lambda endpoint: endpoint.id)

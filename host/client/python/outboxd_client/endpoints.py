@@ -15,7 +15,20 @@ from uuid import UUID
 from . import drivers, endpoint_calls
 from .endpoint_calls import AddedEndpoint, Endpoint
 
-__all__ = ["AddedEndpoint", "Endpoint", "add", "delete", "disable", "enable", "get", "list", "rotate", "send_test", "update"]
+__all__ = [
+    "AddedEndpoint",
+    "Endpoint",
+    "add",
+    "configure",
+    "delete",
+    "disable",
+    "enable",
+    "get",
+    "list",
+    "rotate",
+    "send_test",
+    "update",
+]
 
 
 def add(
@@ -47,6 +60,11 @@ def update(
 ) -> None:
     """Changes what is given. Waiting deliveries go to the new URL."""
     drivers.publish(connection, endpoint_calls.update(table, tenant, id, url, topics, headers))
+
+
+def configure(connection: object, tenant: str, id: str, config: Mapping[str, object], *, table: str = "outbox") -> None:
+    """Replaces the endpoint's filter and format, as in `{"filter": {"payload.region": "eu"}, "format": "slack"}`."""
+    drivers.publish(connection, endpoint_calls.configure(table, tenant, id, config))
 
 
 def rotate(

@@ -17,7 +17,7 @@ from .statements import Placeholders, guarded, require_supported
 from .table import derived_name, qualified_name
 
 _COUNTS = ("cancelled", "attempted", "in_flight")
-_POSTGRES_TYPES = {"payload": "json", "headers": "jsonb"}
+_POSTGRES_TYPES = {"payload": "json", "headers": "jsonb", "config": "jsonb"}
 
 
 @dataclass(frozen=True)

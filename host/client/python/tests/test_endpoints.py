@@ -15,6 +15,7 @@ from outboxd_client.testing import assert_published, create_outbox
 
 URL = "https://acme.example/hooks?a=%20&b=:c"
 SECRET = "whsec_" + "c2VjcmV0" * 4
+CONFIG = {"filter": {"payload.city": ["Köln %s", "\\u0000"], "payload.id": {"min": 2**53 + 1}}, "format": "slack"}
 
 
 class Rollback(Exception):
@@ -38,18 +39,24 @@ async def manage(stage: Stage) -> None:
         async with stage.begin():
             await stage.write_order(uuid4().int >> 72)
             await call("add", URL)
+            await call("configure", added.id, CONFIG)
             await call("delete", added.id)
             raise Rollback
     [found] = await alone("list")
     assert (found.id, found.url, found.topics, found.headers) == (added.id, URL, ["ü.*", 'a,"b"'], {"x-key": "%s 'a' \\"})
     assert abs(found.created_at - datetime.now(UTC)) < timedelta(minutes=10)
 
+    assert found.config == {}
+    await alone("configure", added.id, CONFIG)
+    with pytest.raises(InvalidEndpoint, match=r"^invalid endpoint filter: give each field a value.* 9}$"):
+        await alone("configure", added.id, {"filter": {"payload.city": []}})
     await alone("update", added.id, headers={})
     assert await alone("rotate", added.id, grace=timedelta(hours=2), secret=SECRET) == SECRET
     assert (await alone("send_test", added.id)).version == 7
     await alone("disable", added.id, reason="ünpaid")
     found = await alone("get", added.id)
     assert (found.url, found.headers, found.state, found.disabled_reason) == (URL, {}, "disabled", "ünpaid")
+    assert found.config == CONFIG
     assert round((found.previous_secret_expires_at - found.created_at) / timedelta(hours=1)) == 2
 
     with pytest.raises(InvalidEndpoint, match=r"^the endpoint is disabled; enable it before you send a test event$"):
@@ -106,3 +113,9 @@ def test_bad_input_gets_one_line(options: dict[str, Any], error: str) -> None:
     arguments: dict[str, Any] = {"url": URL, **options}
     with pytest.raises(InvalidEndpoint, match=f"^{error}"):
         endpoints.add(None, "acme", **arguments)
+
+
+@pytest.mark.parametrize("value", [float("nan"), {"eu"}, "e\0u"])
+def test_a_config_that_no_database_can_store_gets_one_line(value: object) -> None:
+    with pytest.raises(InvalidEndpoint, match="config"):
+        endpoints.configure(None, "acme", "ep_1", {"filter": {"payload.region": value}})

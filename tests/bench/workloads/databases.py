@@ -66,6 +66,11 @@ def succeeds(command: list[str]) -> bool:
     return subprocess.run(command, env=ENVIRONMENT, capture_output=True).returncode == 0
 
 
+def cpu_seconds(pid: int) -> float:
+    user, system = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13]
+    return (int(user) + int(system)) / 100
+
+
 def cpu_us(tasks: str) -> dict[str, float]:
     """Returns the CPU time so far of each of these processes or threads, whose IDs are separated by white space."""
     times = {}

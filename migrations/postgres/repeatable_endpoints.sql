@@ -91,7 +91,7 @@ begin
         raise exception 'invalid endpoint tenant: use 1 to 255 bytes without control characters' using errcode = 'invalid_parameter_value';
     end if;
     perform {endpoint_check}(coalesce(new_url, ''), new_topics, new_headers, new_secret);
-    if strpos(new_url, '[secret]') > 0 or exists (select from jsonb_each_text(new_headers) as h where h.value = '[secret]') then
+    if concat(new_url, new_headers) ~* '[[]secret]|%5bsecret%5d' then
         raise exception 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value'
             using errcode = 'invalid_parameter_value';
     end if;
@@ -131,8 +131,8 @@ begin
     perform {endpoint_check}($3, $4, $5, null);
     select
         (e.url <> $3 or e.topics <> $4) is true,
-        e.url <> $3 and strpos($3, '[secret]') > 0 or exists (
-            select from jsonb_each_text($5) as h where h.value = '[secret]' and e.headers ->> h.key is distinct from h.value
+        e.url <> $3 and $3 ~* '[[]secret]|%5bsecret%5d' or exists (
+            select from jsonb_each_text($5) as h where h.value ~* '[[]secret]|%5bsecret%5d' and e.headers ->> h.key is distinct from h.value
         )
     into is_changed, has_stray_mask
     from {endpoints} as e

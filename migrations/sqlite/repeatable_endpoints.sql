@@ -95,11 +95,12 @@ begin /* outboxd revision 6 */
     from json_each(new.headers) as h
     where lower(h.key) glob 'webhook-*' or lower(h.key) glob 'proxy-*' or lower(h.key) in ({reserved_headers});
     select raise(abort, 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value')
-    where instr(new.url, '[secret]') and not exists (select 1 from {endpoints_unqualified} where id = new.id and url = new.url)
+    where instr(replace(lower(new.url), '%5bsecret%5d', '[secret]'), '[secret]')
+        and not exists (select 1 from {endpoints_unqualified} where id = new.id and url = new.url)
         or exists (
             select 1
             from json_each(new.headers) as h
-            where h.value = '[secret]' and not exists (
+            where instr(replace(lower(h.value), '%5bsecret%5d', '[secret]'), '[secret]') and not exists (
                 select 1
                 from {endpoints_unqualified} as e, json_each(e.headers) as stored
                 where e.id = new.id and stored.key = h.key and stored.value = h.value

@@ -1,7 +1,7 @@
 //! Reads `endpoint_keys`, the keys that seal the secrets of customers' endpoints.
 
-use outboxd_base::redact;
 use outboxd_base::toml_reader::Reader;
+use outboxd_base::{input, redact};
 use outboxd_store::EndpointKeys;
 use secrecy::{ExposeSecret as _, SecretString};
 
@@ -21,7 +21,8 @@ pub(super) fn read(reader: &Reader, environment: &Environment, purpose: Purpose)
     let Some(texts) = texts.into_iter().collect::<Option<Vec<SecretString>>>() else {
         return EndpointKeys::unavailable();
     };
-    EndpointKeys::parse(texts.iter().map(|text| text.expose_secret()), redact::masked_endpoint_url)
+    let texts = texts.iter().map(|text| input::without_bom(text.expose_secret()));
+    EndpointKeys::parse(texts, redact::masked_endpoint_url)
         .map_err(|why| reader.error(KEY, why))
         .unwrap_or_default()
 }
@@ -34,7 +35,10 @@ mod tests {
     use crate::{Overrides, resolve};
 
     fn keys(setting: &str, purpose: Purpose) -> Result<EndpointKeys, Vec<String>> {
-        let values = [("GOOD", EndpointKeys::generate().unwrap()), ("BAD", "canary".into())];
+        let values = [
+            ("GOOD", format!("\u{feff}{}\r\n", EndpointKeys::generate().unwrap())),
+            ("BAD", "canary".into()),
+        ];
         let environment = Environment::from_iter(values.map(|(name, value)| (name.into(), value)));
         let text = format!("{KEY} = {setting}");
         let file = Some((Path::new("outboxd.toml"), &*text));
@@ -50,6 +54,8 @@ mod tests {
             ("['canary']", "list of tables"),
             ("'canary'", "list of tables"),
             ("{ env = 'GOOD' }", "list of tables"),
+            ("[{ env = 'canary=' }]", "not hold the secret"),
+            ("[{ file = 'canary=' }]", "not hold the secret"),
             ("[{}]", "write either"),
             ("[{ env = 'GOOD' }, { env = 'BAD' }]", "key 2 is not 32 bytes"),
             ("[{ env = 'MISSING' }, { env = 'GOOD' }]", "is not set"),

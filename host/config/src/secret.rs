@@ -38,6 +38,11 @@ pub(super) fn value_in(
     report: impl Fn(&str),
 ) -> Option<SecretString> {
     match (table.string("env"), table.string("file")) {
+        // A template may have put a key in base64 there, which the errors below would quote.
+        (Some(name), None) | (None, Some(name)) if name.ends_with('=') => {
+            report("must name a variable or a file, and not hold the secret itself");
+            None
+        }
         (Some(name), None) => {
             let value = environment.get(&name);
             // An empty secret is refused: it would sign with no key, or let everybody in.

@@ -63,10 +63,11 @@ impl Catalog {
     /// Describes an event in plain text. A type without a summary is described by its name, so
     /// that nothing of the payload shows unless the catalog asks for it.
     pub(crate) fn summary(&self, event_type: &str, payload: &PayloadFields<'_>) -> String {
-        match self.0.get(event_type).and_then(|entry| entry.summary.as_deref()) {
-            Some(summary) => fill(summary, |name| value_of(name, payload).unwrap_or("?".into())),
-            None => one_line(event_type, VALUE_CHARS_MAX),
-        }
+        let template = self.0.get(event_type).and_then(|entry| entry.summary.as_deref());
+        let value = |name: &str| value_of(name, payload).unwrap_or("?".into());
+        // Slack refuses an empty text.
+        let summary = template.map(|it| fill(it, value)).filter(|it| !it.trim().is_empty());
+        summary.unwrap_or_else(|| one_line(event_type, VALUE_CHARS_MAX))
     }
 }
 
@@ -112,6 +113,7 @@ mod tests {
         let payload = PayloadFields::new(br#"{"buyer": {"name": "{payload.card}"}, "card": 4}"#);
 
         assert_eq!(catalog.summary("paid", &payload), "{payload.card} paid ?");
+        assert_eq!(with_summary("").unwrap().summary("paid", &payload), "paid");
         assert_eq!(catalog.summary("refunded", &payload), "refunded");
         let fields = ["payload.buyer.name", "payload.items.sku", "payload.order"];
         assert_eq!(catalog.0["paid"].fields(), fields);

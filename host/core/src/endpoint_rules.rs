@@ -134,8 +134,14 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
 
 /// Refuses the masks of a sealed endpoint as the values of a new one.
 pub fn check_unmasked(url: &str, headers: &BTreeMap<String, String>) -> Result<(), String> {
-    let has_mask = url.contains(MASK) || headers.values().any(|value| value == MASK);
-    if has_mask { Err(STRAY_MASK.into()) } else { Ok(()) }
+    let is_masked = has_mask(url) || headers.values().any(|value| has_mask(value));
+    if is_masked { Err(STRAY_MASK.into()) } else { Ok(()) }
+}
+
+/// Also finds a mask that a URL library has percent-encoded.
+pub fn has_mask(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    text.contains(MASK) || text.contains("%5bsecret%5d")
 }
 
 /// Accepts the format of Standard Webhooks, and any plain secret that another sender may have

@@ -8,7 +8,7 @@ use outboxd_base::plugins::Plugins;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::Admission;
 use outboxd_relay::delivery::{Relay, Stopped};
-use outboxd_relay::maintenance::{cancellations, release_held};
+use outboxd_relay::maintenance::{cancellations, release_held, sealing};
 use outboxd_relay::metrics;
 use outboxd_relay::scheduler::Scheduler;
 use outboxd_store::{OutboxAdmin, OutboxError, StoreOptions};
@@ -94,6 +94,7 @@ pub(super) async fn deliver_due(
     let ticks_published = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped =
         deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
+    sealing::seal_once(admin, shutdown).await;
     // Write the counts for the charts, and log the topics that have messages but no plugin.
     outbox.recent.tallying.share(admin).await;
     match admin.bounded_stats().await {

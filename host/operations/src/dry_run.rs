@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use outboxd_core::{
-    Attempt, Claim, Jitter, LeaseId, MessageId, Order, State, Transition, decide,
+    Attempt, Claim, CopyTopic, Jitter, LeaseId, MessageId, Order, State, Transition, decide,
     masked_request_line,
 };
 use outboxd_plugin::{BrokerSend, Exchange, OnePlugin, Responses, Run};
@@ -123,7 +123,12 @@ pub async fn choose(
     }
     if search.topics.is_empty() {
         let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
-        search.topics = topics.filter(|topic| handles(plugin, topic)).collect();
+        // The handler of a plugin for endpoints gets only their copies.
+        let has_endpoints = plugin.routing().tenant.is_some();
+        let is_called_for = |topic: &String| {
+            handles(plugin, topic) && (!has_endpoints || CopyTopic::is_for_endpoints(topic))
+        };
+        search.topics = topics.filter(is_called_for).collect();
     }
     if search.topics.is_empty() { Ok(vec![]) } else { find::all(store, &filter, None, limit).await }
 }

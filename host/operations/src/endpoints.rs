@@ -277,13 +277,16 @@ pub async fn update(
     new: Update,
     if_changed: IfChanged,
 ) -> Result<(), OperationError> {
-    let Update { url, topics, headers, config } = new;
+    let Update { mut url, topics, headers, config } = new;
     let config = config.map(|config| config.0);
+    // A client may send back what it has read.
+    if url.as_ref().is_some_and(|url| *url == redact::masked_endpoint_url(&endpoint.url)) {
+        url = Some(with_secrets(store, &endpoint.id).await?.endpoint.url);
+    }
     require_valid(url.as_deref().map_or(Ok(()), rules::check_url))?;
     require_valid(topics.as_deref().map_or(Ok(()), rules::check_topics))?;
     require_valid(headers.as_ref().map_or(Ok(()), rules::check_headers))?;
-    // A client that sends back what it has read would otherwise replace a token by its mask.
-    if url.as_ref().is_some_and(|url| url.contains(redact::MASK)) {
+    if url.as_deref().is_some_and(rules::has_mask) {
         return Err(OperationError::Invalid(format!(
             "the URL contains {}; pass the full URL, or omit it",
             redact::MASK

@@ -22,7 +22,7 @@ begin
     end if;
     set new_url = coalesce(new_url, '');
     {check_endpoint};
-    if instr(cast(new_url as binary), '[secret]') > 0 or instr(cast(new_headers as binary), '"[secret]"') > 0 then
+    if instr(replace(lower(concat_ws(' ', new_url, new_headers)), '%5bsecret%5d', '[secret]'), '[secret]') > 0 then
         signal sqlstate '22023' set message_text =
             'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value';
     end if;

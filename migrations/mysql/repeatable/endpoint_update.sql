@@ -17,7 +17,7 @@ begin
     {check_endpoint};
     select
         (url <> new_url or not (json_contains(topics, new_topics) and json_contains(new_topics, topics))) is true,
-        (url <> new_url and instr(cast(new_url as binary), '[secret]') > 0) is true,
+        (url <> new_url and instr(replace(lower(new_url), '%5bsecret%5d', '[secret]'), '[secret]') > 0) is true,
         headers
     into is_changed, has_stray_mask, old_headers
     from {endpoints}
@@ -27,8 +27,9 @@ begin
         set header_path = concat('$.', json_extract(json_keys(new_headers), concat('$[', header_index, ']')));
         set header_index = header_index + 1;
         set has_stray_mask = has_stray_mask or (
-            cast(json_unquote(json_extract(new_headers, header_path)) as binary) = '[secret]'
-            and not (cast(json_unquote(json_extract(old_headers, header_path)) as binary) <=> '[secret]')
+            instr(replace(lower(json_unquote(json_extract(new_headers, header_path))), '%5bsecret%5d', '[secret]'), '[secret]') > 0
+            and not (cast(json_unquote(json_extract(old_headers, header_path)) as binary)
+                <=> cast(json_unquote(json_extract(new_headers, header_path)) as binary))
         );
     end while;
     if has_stray_mask then

@@ -64,6 +64,22 @@ fn no_table_contains_a_secret_a_header_value_or_a_token_of_a_url(stage: Stage) {
     assert!(doctor(&shop).starts_with("ok"), "{}", doctor(&shop));
 }
 
+#[test]
+fn run_once_seals_and_a_posted_mask_keeps_the_url() {
+    let shop = Shop::open(Stage::any(), "");
+    let acme = shop.add("acme", PATH, "*");
+    shop.stage.endpoint_keys(&["key"]);
+
+    shop.outboxd("run --once");
+
+    assert_eq!(plain_count(&shop), 0);
+    let masked = shop.receiver.url("/services/[secret]");
+    shop.outboxd(&format!("endpoints update {} --url {masked}", acme.id));
+    shop.publish("users", "acme", &[]);
+    shop.outboxd("run --once");
+    assert_eq!(shop.receiver.received()[0].path, PATH);
+}
+
 fn without_its_key_a_webhook_waits_and_a_page_fires(stage: Stage) {
     let shop = Shop::open(stage, "endpoints.disable_after = '1ms'\nretry.max_attempts = 1");
     let acme = shop.add("acme", PATH, "*");

@@ -123,6 +123,8 @@ async fn posting_back_the_masks_keeps_the_values_and_a_stray_mask_is_refused(sto
 
     for stray in [
         update(Some(&shown.url.replace("hooks.", "other.")), None),
+        update(Some(&shown.url.replace(MASK, "%5Bsecret%5D")), None),
+        update(None, Some([("authorization".into(), format!("Bearer {MASK}"))].into())),
         update(None, Some([("x-other".into(), MASK.into())].into())),
     ] {
         let by_routine = By::Application.change(&store, "acme", &id, &stray).await.unwrap_err();
@@ -132,7 +134,9 @@ async fn posting_back_the_masks_keeps_the_values_and_a_stray_mask_is_refused(sto
     for by in By::all(&store) {
         let url = NewEndpoint { url: shown.url.clone(), ..new_endpoint("acme") };
         let headers = NewEndpoint { headers: shown.headers.clone(), ..new_endpoint("acme") };
-        for copied in [url, headers] {
+        let encoded =
+            NewEndpoint { url: url.url.replace(MASK, "%5Bsecret%5D"), ..new_endpoint("acme") };
+        for copied in [url, headers, encoded] {
             assert_eq!(by.add(&store, &copied).await, Err(STRAY_MASK.into()));
         }
     }

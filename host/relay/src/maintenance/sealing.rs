@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use outboxd_store::{OutboxAdmin, Sealing};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
 use super::cadence::Cadence;
 
@@ -28,19 +30,36 @@ pub async fn seal_until(store: Arc<dyn OutboxAdmin>, mut cadence: Cadence) {
     // Adding an endpoint is no activity that the relay notices, so no pass is skipped.
     let waits_for_activity = false;
     while cadence.next(pause, waits_for_activity).await {
-        let mut after = Some(String::new());
-        let mut result = Ok(());
-        while let Some(id) = after.take().filter(|_| !cadence.end.is_cancelled()) {
-            let started = Instant::now();
-            match store.seal_endpoints(Sealing::Plain, &id).await {
-                Ok(mut page) => {
-                    result = result.and(page.errors.pop().map_or(Ok(()), Err));
-                    after = page.next;
-                }
-                Err(error) => result = Err(error.to_string()),
-            }
-            pause = (started.elapsed() * PAUSE_FACTOR).clamp(pause_min, EVERY_IN_FLEET);
-        }
+        let (result, last_read) = pass(&*store, &cadence.end).await;
+        pause = (last_read * PAUSE_FACTOR).clamp(pause_min, EVERY_IN_FLEET);
         outage.track(&result);
     }
+}
+
+/// Makes one pass, for `run --once`.
+pub async fn seal_once(store: &dyn OutboxAdmin, end: &CancellationToken) {
+    if store.endpoint_keys().first_id().is_ok()
+        && let (Err(error), _) = pass(store, end).await
+    {
+        warn!("cannot seal endpoints' secrets: {error}");
+    }
+}
+
+/// Also returns how long its last read took.
+async fn pass(store: &dyn OutboxAdmin, end: &CancellationToken) -> (Result<(), String>, Duration) {
+    let mut after = Some(String::new());
+    let mut result = Ok(());
+    let mut last_read = Duration::ZERO;
+    while let Some(id) = after.take().filter(|_| !end.is_cancelled()) {
+        let started = Instant::now();
+        match store.seal_endpoints(Sealing::Plain, &id).await {
+            Ok(mut page) => {
+                result = result.and(page.errors.pop().map_or(Ok(()), Err));
+                after = page.next;
+            }
+            Err(error) => result = Err(error.to_string()),
+        }
+        last_read = started.elapsed();
+    }
+    (result, last_read)
 }

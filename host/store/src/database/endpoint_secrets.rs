@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outboxd_core::endpoint_rules::{MASK, STRAY_MASK};
+use outboxd_core::endpoint_rules::{STRAY_MASK, has_mask};
 use serde_json::json;
 
 use super::{Database, Query, Reader, query};
@@ -36,15 +36,15 @@ impl<'a> Edit<'a> {
     ) -> Result<(), String> {
         let stored = self.row.stored_secrets().columns;
         if let Some(url) = url.filter(|url| **url != stored.url) {
-            if url.contains(MASK) {
+            if has_mask(url) {
                 return Err(STRAY_MASK.into());
             }
             self.new.url.clone_from(url);
         }
         let Some(headers) = headers else { return Ok(()) };
         self.new.headers.clone_from(headers);
-        for (name, value) in self.new.headers.iter_mut().filter(|(_, value)| *value == MASK) {
-            let is_stored = stored.headers.get(name).is_some_and(|stored| stored == MASK);
+        for (name, value) in self.new.headers.iter_mut().filter(|(_, value)| has_mask(value)) {
+            let is_stored = stored.headers.get(name) == Some(value);
             value.clone_from(self.old.headers.get(name).filter(|_| is_stored).ok_or(STRAY_MASK)?);
         }
         Ok(())

@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 
 const KEY_BYTES: usize = 32;
 
-const UNAVAILABLE: &str = "a key in endpoint_keys is missing on this machine; run this where the relay's keys are, or use the admin API";
+const UNAVAILABLE: &str = "a key in endpoint_keys is unreadable or missing on this machine; run this where the relay's keys are, or use the admin API";
 
 /// The setting `endpoint_keys`. The first key seals, and all of them open.
 #[derive(Clone, Default)]

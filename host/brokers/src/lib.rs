@@ -3,8 +3,7 @@
 //!
 //! A send passes through these layers:
 //!
-//! 1. A [`Broker`] (`broker.rs`) checks the message and counts the result. It sends a batch in
-//!    waves (`runs.rs`).
+//! 1. A [`Broker`] (`broker.rs`) checks the message and counts the result.
 //! 2. Its *link* (`link.rs`) provides the current connection. If that was dead, it sends again on
 //!    the next one.
 //! 3. A *session* (`session.rs`) wraps one connection, and applies the time limit.
@@ -45,7 +44,6 @@ pub mod redis_write;
 mod rejections;
 mod renewal;
 mod route;
-mod runs;
 mod session;
 mod supervisor;
 #[path = "../../../plugins/libraries/placeholders/src/surrogates.rs"]
@@ -68,7 +66,6 @@ pub use options::{
     Server, SmtpOptions,
 };
 pub use route::{Guard, Route};
-pub use runs::StoppedRuns;
 pub use tls::{Tls, TlsFiles};
 pub use token::{Token, TokenSource};
 

@@ -174,7 +174,6 @@ impl Grants {
             credentials,
             tcp,
             brokers,
-            batches_have_runs: false,
             manifest: self.manifest.clone(),
         }
     }

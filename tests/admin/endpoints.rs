@@ -41,6 +41,7 @@ pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
         own("/disable", Some(json!({ "reason": "unpaid" }))),
         own("?tenant=acme", None),
         own("/enable", Some(json!({ "resend": true }))),
+        own("/test", Some(json!({}))),
         own("/test", Some(json!({ "type": "orders.created" }))),
         own("/deliveries?failed=true", None),
         own("/delete", Some(json!({}))),

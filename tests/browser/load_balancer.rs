@@ -19,19 +19,22 @@ pub struct LoadBalancer {
     state: Arc<State>,
 }
 
+#[derive(Default)]
 struct State {
     relays: [String; 2],
     /// The number of POST requests so far. They go to the relays in turn.
     posts: AtomicUsize,
     /// The number of the POST whose response is slower than the second click.
     slow_post: AtomicUsize,
+    /// The number of the last slow POST that a relay has responded to.
+    handled_post: AtomicUsize,
 }
 
 impl LoadBalancer {
     pub fn start(relays: [String; 2]) -> LoadBalancer {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let site = format!("http://{}", listener.local_addr().expect("its address"));
-        let state = Arc::new(State { relays, posts: 0.into(), slow_post: 0.into() });
+        let state = Arc::new(State { relays, ..State::default() });
         let shared = state.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -42,7 +45,7 @@ impl LoadBalancer {
         LoadBalancer { site, state }
     }
 
-    /// Clicks, and clicks again while the first request is in flight. Each relay gets one of them.
+    /// Clicks, and clicks again before the first response arrives. Each relay gets one of them.
     pub fn double_click(&self, browser: &mut Browser, css: &str) {
         let first = self.state.posts.load(SeqCst) + 1;
         self.state.slow_post.store(first, SeqCst);
@@ -68,7 +71,7 @@ impl State {
         }
         let line = String::from_utf8_lossy(&line);
         if line.contains(SECOND_CLICK) {
-            wait_for(PATIENCE, || self.posts.load(SeqCst) >= self.slow_post.load(SeqCst));
+            wait_for(PATIENCE, || self.handled_post.load(SeqCst) >= self.slow_post.load(SeqCst));
         }
         let is_post = line.starts_with("POST ");
         let number = self.posts.fetch_add(is_post.into(), SeqCst) + usize::from(is_post);
@@ -81,6 +84,9 @@ impl State {
             to_relay.shutdown(Shutdown::Both)
         });
         if is_post && number == self.slow_post.load(SeqCst) {
+            // The second click waits for this, or it could overtake the first on the other relay.
+            relay.read_exact(&mut [0])?;
+            self.handled_post.store(number, SeqCst);
             // The browser gives up on this request at the second click.
             return upload.join().expect("it doesn't panic");
         }

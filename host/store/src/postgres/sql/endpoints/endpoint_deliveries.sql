@@ -21,7 +21,8 @@ from {table} as m
 where m.topic like '%/@endpoints'
     and m.key = $1
     and m.id::text < $2
-    and m.headers ->> 'outboxd-tenant' = $4
+    -- The planner would guess that a plain comparison leaves few rows, and read and sort them all.
+    and coalesce(m.headers ->> 'outboxd-tenant' = $4, false)
     and ($5::bigint = 0 or m.state <> 'delivered' and coalesce(m.reason <> 'discarded', m.state = 'dead') and not {has_only_waited})
 order by m.id::text desc
 limit $3

@@ -3,6 +3,8 @@
 //!
 //! The default address is on loopback. On any other address, everything except health, readiness
 //! and metrics requires a token. `guard` checks the token, and rejects cross-site requests.
+//!
+//! The customers' [`portal`] has a listener, a guard and routes of its own.
 
 mod actions;
 mod api;
@@ -13,6 +15,8 @@ mod fleet_router;
 mod form;
 mod guard;
 mod link;
+mod new_secret;
+pub mod portal;
 mod prefix;
 pub mod problems;
 mod query;

@@ -27,6 +27,11 @@ impl Fields {
         self.pairs().filter(|(field, _)| *field == name).map(|(_, value)| value.into()).collect()
     }
 
+    /// Returns whether a field is present, even without a value.
+    pub fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(field, _)| field == name)
+    }
+
     /// Returns the first value of a field.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.pairs().find(|(field, _)| *field == name).map(|(_, value)| value)

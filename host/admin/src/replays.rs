@@ -149,6 +149,7 @@ impl ReplayRequest {
             tenant: self.tenant,
             missed: self.missed,
             include_expired: self.include_expired,
+            never_expired: false,
             spacing: parse_rate(self.rate.as_deref())?,
         })
     }

@@ -31,6 +31,8 @@ pub enum Via {
     /// The admin UI.
     Page,
     Api,
+    /// The customer portal or its API.
+    Portal,
 }
 
 impl Person {
@@ -112,6 +114,7 @@ impl Person {
             Via::Command => "command",
             Via::Page => "page",
             Via::Api => "api",
+            Via::Portal => "portal",
         };
         Intervention {
             id: Uuid::now_v7().to_string(),

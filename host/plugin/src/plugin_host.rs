@@ -250,6 +250,14 @@ impl PluginHost {
         self.loader.activated.clone()
     }
 
+    /// Returns the name and the manifest of each running plugin that delivers to endpoints.
+    pub fn endpoint_manifests(&self) -> Vec<(String, crate::Manifest)> {
+        let set = self.registry.set.load();
+        let versions = set.plugins.iter().map(|plugin| &plugin.version);
+        let versions = versions.filter(|version| version.manifest.endpoints.is_some());
+        versions.map(|it| (it.name.to_string(), crate::Manifest::clone(&it.manifest))).collect()
+    }
+
     /// Lists every plugin that is running, loading or rejected, sorted by name.
     pub fn list(&self) -> Vec<PluginInfo> {
         // Read the loading plugins first. A plugin leaves that list only after it was activated or

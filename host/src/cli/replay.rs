@@ -99,6 +99,7 @@ async fn replay_in(
         tenant: None,
         missed: args.missed,
         include_expired: args.include_expired,
+        never_expired: false,
         spacing: args.rate,
     };
     let folder = PluginFolder::read(config);

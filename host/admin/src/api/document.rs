@@ -52,11 +52,13 @@ pub struct Error {
     pub changed: u64,
 }
 
-const JSON: &str = "application/json";
+pub const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 
-/// The errors that every operation can return: status, name, media types and description.
-const ERRORS: [(&str, &str, &[&str], &str); 10] = [
+/// An error that every operation can return: status, name, media types and description.
+pub type SharedError = (&'static str, &'static str, &'static [&'static str], &'static str);
+
+pub const ERRORS: [SharedError; 10] = [
     ("400", "BadRequest", &[JSON], "A parameter or the body is invalid or not supported."),
     ("401", "Unauthorized", &[TEXT], "The token is missing or wrong."),
     (
@@ -80,8 +82,8 @@ const ERRORS: [(&str, &str, &[&str], &str); 10] = [
 ];
 
 /// Adds the shared error responses to every operation.
-pub fn with_errors(mut document: OpenApi) -> OpenApi {
-    for (status, name, media_types, description) in ERRORS {
+pub fn with_errors(mut document: OpenApi, errors: &[SharedError]) -> OpenApi {
+    for &(status, name, media_types, description) in errors {
         let mut response = ResponseBuilder::new().description(description);
         for media_type in media_types {
             let schema = if *media_type == JSON {

@@ -28,7 +28,7 @@ use crate::operations::selected::is_zero;
 use crate::query::parse_id;
 use crate::replays::parse_rate;
 
-type Body<T> = Result<Json<T>, JsonRejection>;
+pub type Body<T> = Result<Json<T>, JsonRejection>;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -162,8 +162,8 @@ fn checked(
 /// An endpoint's secret. No later request returns it.
 #[derive(Serialize, ToSchema)]
 pub struct EndpointSecret {
-    id: String,
-    secret: String,
+    pub id: String,
+    pub secret: String,
 }
 
 /// Add an endpoint

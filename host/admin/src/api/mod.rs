@@ -4,8 +4,8 @@
 //! Each handler is registered once, in `api`. That creates both its route and its entry in the
 //! OpenAPI document.
 
-mod document;
-mod endpoints;
+pub mod document;
+pub mod endpoints;
 mod erase;
 pub mod fleet;
 mod nulls;
@@ -85,16 +85,17 @@ fn api() -> OpenApiRouter<Admin> {
 /// Get this OpenAPI document
 #[utoipa::path(get, path = "/openapi.json", tag = "relay", responses((status = OK, description = "The document.", body = Object)))]
 async fn get_openapi() -> Json<&'static OpenApi> {
-    static DOCUMENT: LazyLock<OpenApi> =
-        LazyLock::new(|| document::with_errors(document::with_outboxes(api().into_openapi())));
+    static DOCUMENT: LazyLock<OpenApi> = LazyLock::new(|| {
+        document::with_errors(document::with_outboxes(api().into_openapi()), &document::ERRORS)
+    });
     Json(LazyLock::force(&DOCUMENT))
 }
 
 /// Makes a route reject query parameters that it does not document, so that no filter is silently
 /// ignored.
-fn with_parameter_check(
-    (schemas, paths, route): UtoipaMethodRouter<Admin>,
-) -> UtoipaMethodRouter<Admin> {
+pub fn with_parameter_check<S: Clone + Send + Sync + 'static>(
+    (schemas, paths, route): UtoipaMethodRouter<S>,
+) -> UtoipaMethodRouter<S> {
     let allowed: Arc<[String]> = document::query_parameters(&paths).into();
     (schemas, paths, route.route_layer(from_fn_with_state(allowed, check_parameters)))
 }
@@ -112,7 +113,7 @@ async fn check_parameters(
 
 /// Escapes the control characters that JSON permits in strings, since responses are often printed
 /// by `curl`.
-async fn escape_control_characters(response: Response) -> Response {
+pub async fn escape_control_characters(response: Response) -> Response {
     let (head, body) = response.into_parts();
     let Ok(json) = to_bytes(body, usize::MAX).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();

@@ -24,6 +24,10 @@ impl Mistake {
     pub fn invalid(field: &str) -> impl FnOnce(String) -> Mistake {
         move |why| Mistake::of(field, RequestError::BadRequest(why))
     }
+
+    pub fn into_error(self) -> RequestError {
+        self.error
+    }
 }
 
 impl<E: Into<RequestError>> From<E> for Mistake {

@@ -18,9 +18,9 @@ use maud::{Markup, html};
 use uuid::Uuid;
 
 pub use self::input::{Input, Mistake};
-pub use self::once::{once, run_to_end, stored_outcome};
+pub use self::once::{LIFETIME_MAX, once, run_to_end, stored_outcome};
 pub use self::outcome::Outcome;
-pub use self::receipt::has_receipt;
+pub use self::receipt::{cookies, has_receipt, time_ms};
 use crate::error::RequestError;
 use crate::query::Fields;
 

@@ -19,11 +19,12 @@ use super::{NONCE_FIELD, Outcome};
 use crate::error::RequestError;
 use crate::link::link;
 
-/// An older form is refused, because its first submission may have been deleted. Milliseconds.
-const FORM_AGE_MAX_MS: u64 = 24 * 3600 * 1000;
+/// The longest that a form can be used. After that, its first submission may have been deleted.
+pub const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The extra hour allows for relays whose clocks differ. Milliseconds.
-const KEEP_FOR_MS: u64 = FORM_AGE_MAX_MS + 3600 * 1000;
+/// A submission is deleted when its ID is this old. The extra hour allows for relays whose clocks
+/// differ. Milliseconds.
+const KEEP_FOR_MS: u64 = (LIFETIME_MAX.as_secs() + 3600) * 1000;
 
 /// The most old submissions that one new submission deletes.
 const DELETIONS_MAX: usize = 20;
@@ -51,19 +52,24 @@ pub async fn run_to_end(request: Request, next: Next) -> Response {
 ///
 /// A handler that responds with a client error must have changed nothing, and the submission can
 /// then run again. After any other failure it can't, since it may have had an effect.
+///
+/// A form that is older than `lifetime` is refused.
 pub async fn once<F: Future<Output = Response>>(
     store: &dyn OutboxSubmissions,
+    lifetime: Duration,
     request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Result<Response, RequestError> {
     let (mut head, body) = request.into_parts();
     let mut fields = super::read(Request::from_parts(head.clone(), body)).await?;
     let nonce = fields.take(NONCE_FIELD).and_then(|nonce| nonce.parse().ok());
-    let Some(nonce) = nonce.filter(|nonce| age_ms(*nonce) <= FORM_AGE_MAX_MS) else {
+    let Some(nonce) = nonce.filter(|nonce| Duration::from_millis(age_ms(*nonce)) <= lifetime)
+    else {
         let why = "this form has expired, so nothing was changed; reload its page";
         return Err(RequestError::BadRequest(why.into()));
     };
-    let receipt = Receipt::new(nonce, head.uri.path(), &fields);
+    // The submission of a short-lived form gets an older ID, so that it is deleted sooner.
+    let receipt = Receipt::new(nonce, head.uri.path(), &fields).backdated(LIFETIME_MAX - lifetime);
     let id = receipt.id();
     let back = super::back(&fields).to_owned();
     delete_old(store).await?;

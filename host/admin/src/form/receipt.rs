@@ -1,5 +1,7 @@
 //! Identifies a submission, and the browser that made it.
 
+use std::time::Duration;
+
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use base64::Engine as _;
@@ -27,6 +29,10 @@ impl Receipt {
         Receipt { digest, rendered_at_ms: time_ms(nonce) }
     }
 
+    pub fn backdated(self, by: Duration) -> Receipt {
+        Receipt { rendered_at_ms: self.rendered_at_ms - by.as_millis() as u64, ..self }
+    }
+
     /// Returns the submission's ID, which doesn't reveal the receipt.
     pub fn id(&self) -> Uuid {
         let hash = Sha256::digest(&self.digest);
@@ -43,14 +49,18 @@ impl Receipt {
 
 /// Whether a request comes from the browser that made this submission.
 pub fn has_receipt(headers: &HeaderMap, submission: Uuid) -> bool {
-    let name = cookie_name(submission);
+    cookies(headers, &cookie_name(submission))
+        .map(|digest| Receipt { digest: digest.into(), rendered_at_ms: time_ms(submission) })
+        .any(|receipt| receipt.id() == submission)
+}
+
+/// Returns the values of a request's cookies with this name.
+pub fn cookies<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = &'a str> {
     let lines = headers.get_all(COOKIE).iter().map(|line| line.as_bytes());
     lines
         .flat_map(|line| line.split(|byte| *byte == b';'))
         .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='))
-        .filter(|(known, _)| *known == name)
-        .map(|(_, digest)| Receipt { digest: digest.into(), rendered_at_ms: time_ms(submission) })
-        .any(|receipt| receipt.id() == submission)
+        .filter_map(move |(known, value)| (known == name).then_some(value))
 }
 
 /// Returns the time in a UUID of version 7, which is its first 48 bits.

@@ -1,7 +1,4 @@
 //! Rotates an endpoint's secret, and shows a new secret to the browser that made it.
-//!
-//! The submission stores only which version of the endpoint it made. The page reads the secret from
-//! the endpoint, so any relay can show it.
 
 use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -20,13 +17,11 @@ use super::layout::{text, timestamp};
 use super::notice;
 use crate::Admin;
 use crate::error::RequestError;
-use crate::form::{self, Input, Mistake, Outcome};
+use crate::form::{Input, Mistake, Outcome};
+use crate::new_secret;
 use crate::operations::actor::Person;
 use crate::operations::endpoints::{self, Rotation, parse_grace};
 use crate::query::Fields;
-
-/// How long a new secret can be seen. Milliseconds.
-const SHOWN_FOR_MS: i64 = 60_000;
 
 /// Returns the outcome that leads to the page with a new secret. `action` names its notice.
 pub async fn outcome(
@@ -35,13 +30,9 @@ pub async fn outcome(
     id: &str,
     secret: &str,
 ) -> Result<Outcome, RequestError> {
+    let notice = notice::of(action, Changed::Yes.into());
     let target = endpoints::with_secrets(&*admin.store, id).await?;
-    let is_current = target.secrets.first().is_some_and(|current| current == secret);
-    Ok(Outcome {
-        private_page: Some(secret_path(id)),
-        details: is_current.then(|| target.endpoint.updated_at_ms.to_string()),
-        ..notice::of(action, Changed::Yes.into())
-    })
+    Ok(new_secret::outcome(notice, secret_path(id), &target, secret))
 }
 
 pub async fn show(
@@ -51,22 +42,14 @@ pub async fn show(
     headers: HeaderMap,
 ) -> PageResult {
     let Path(id) = id?;
-    let submission = fields?.get("submission").and_then(|id| id.parse().ok());
-    let outcome = match submission.filter(|id| form::has_receipt(&headers, *id)) {
-        Some(submission) => form::stored_outcome(&*admin.store, submission).await?,
-        None => None,
-    };
     let target = endpoints::with_secrets(&*admin.store, &id).await?;
-    let changed_at_ms = target.endpoint.updated_at_ms;
-    let has_made_it = outcome.is_some_and(|outcome| {
-        outcome.private_page == Some(secret_path(&id))
-            && outcome.details == Some(changed_at_ms.to_string())
-    });
-    let may_see = has_made_it && target.now_ms - changed_at_ms <= SHOWN_FOR_MS;
+    let secret =
+        new_secret::for_its_maker(&*admin.store, &secret_path(&id), target, &fields?.0, &headers)
+            .await?;
     let body = html! {
         div.panel.pad.question {
             h1 { "Signing secret" }
-            @if let Some(secret) = target.secrets.first().filter(|_| may_see) {
+            @if let Some(secret) = &secret {
                 p { "Copy it now and give it to your customer. Only this browser can load this page, and only for a minute." }
                 pre #secret tabindex="0" role="region" aria-label="Signing secret" { (text(secret, 255)) }
             } @else {

@@ -25,7 +25,7 @@ pub mod fleet;
 mod forms;
 mod frame;
 mod keys;
-mod layout;
+pub mod layout;
 mod message;
 mod messages;
 mod notice;
@@ -118,7 +118,7 @@ fn action<T: 'static>(
     post(move |State(admin): State<Admin>, mut request: Request| async move {
         request.extensions_mut().insert(which);
         let run = |request| handler.call(request, admin.clone());
-        form::once(&*admin.store, request, run).await.map_err(ErrorPage::from)
+        form::once(&*admin.store, form::LIFETIME_MAX, request, run).await.map_err(ErrorPage::from)
     })
 }
 

@@ -9,7 +9,7 @@ use outboxd_core::{
     Catalog, ENDPOINT_URL, EndpointConfig, EndpointPolicy, OnDead, Order, TenantSource,
     TopicPattern, endpoint_topic,
 };
-use outboxd_egress::HostPattern;
+use outboxd_egress::{Destination, Host, HostPattern, embedded_ipv4, is_public};
 
 use super::{Ceiling, Manifest, grants};
 
@@ -72,6 +72,20 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
 }
 
 impl Manifest {
+    /// Returns whether the grants allow an endpoint at `destination`. The addresses of a name are
+    /// only checked when a request is sent.
+    pub fn allows_endpoint(&self, destination: &Destination) -> bool {
+        let networks = self.endpoint_options.private_networks.as_ref();
+        let networks = networks.unwrap_or(&self.grants.private_networks);
+        let is_reachable = |ip| is_public(ip) || networks.iter().any(|it| it.contains(&ip));
+        let is_private = match destination.host {
+            Host::Ip(ip) => !embedded_ipv4(ip).into_iter().all(is_reachable),
+            Host::Name(_) => false,
+        };
+        let mut hosts = self.grants.endpoint_hosts.iter();
+        hosts.any(|host| host.matches(destination) && (!is_private || host.literal().is_some()))
+    }
+
     /// Adds the catalog that the manifest names. `text` is that file, if it exists.
     pub fn with_catalog(mut self, text: Option<&str>) -> Result<Manifest, String> {
         let is_webhook = self.is_built_in("webhook");

@@ -45,6 +45,8 @@ pub struct Request {
     /// Sends only what the subscriber or endpoint has not received.
     pub missed: bool,
     pub include_expired: bool,
+    /// Skips expired and cancelled messages even if `ids` names them.
+    pub never_expired: bool,
     /// The interval between messages, which limits the rate of the replay.
     pub spacing: Duration,
 }

@@ -558,7 +558,7 @@ impl Replay {
     /// Adds a step, or counts it as skipped if its message has expired.
     fn add(&self, mut step: Step, found: &mut Findings) {
         let includes_expired = self.request.include_expired
-            || self.has_ids()
+            || (self.has_ids() && !self.request.never_expired)
             || self.query.search.reasons.contains(&Reason::Expired);
         if includes_expired {
             step.skip_if_expired.clear();

@@ -291,7 +291,7 @@ pub struct Intervention {
     /// Milliseconds since the epoch, on the database's clock.
     pub at_ms: i64,
     pub who: String,
-    /// `command` (the CLI), `page` (the admin UI), `api` or `relay`.
+    /// `command` (the CLI), `page` (the admin UI), `api`, `portal` or `relay`.
     pub via: String,
     /// A word such as `redrive` or `pause`.
     pub action: String,

@@ -3,22 +3,16 @@
 use outboxd_base::toml_reader::Reader;
 use outboxd_base::{input, redact};
 use outboxd_store::EndpointKeys;
-use secrecy::{ExposeSecret as _, SecretString};
+use secrecy::ExposeSecret as _;
 
 use super::environment::Environment;
 use super::resolve::Purpose;
-use super::secret::{available_value_in, value_in};
+use super::secret::secret_list;
 
 const KEY: &str = "endpoint_keys";
 
 pub(super) fn read(reader: &Reader, environment: &Environment, purpose: Purpose) -> EndpointKeys {
-    let read = |table: &Reader| match purpose {
-        Purpose::Plugins => value_in(table, environment, |why| reader.error(KEY, why)),
-        Purpose::Outbox => available_value_in(table, environment),
-    };
-    // Read every table, or the keys of the later ones would be reported as unknown.
-    let texts = Vec::from_iter(reader.tables(KEY).iter().map(read));
-    let Some(texts) = texts.into_iter().collect::<Option<Vec<SecretString>>>() else {
+    let Some(texts) = secret_list(reader, KEY, environment, purpose == Purpose::Plugins) else {
         return EndpointKeys::unavailable();
     };
     let texts = texts.iter().map(|text| input::without_bom(text.expose_secret()));

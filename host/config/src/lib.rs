@@ -15,6 +15,7 @@ mod error;
 mod limits;
 mod outboxes;
 mod plugin_overrides;
+mod portal;
 mod positive;
 pub mod print;
 mod proxy;
@@ -100,6 +101,8 @@ pub struct Config {
     /// A path under which the admin address is served too, for a proxy that does not strip it.
     /// Default `/`.
     pub admin_prefix: outboxd_admin::Prefix,
+    /// The customer portal. Default: none.
+    pub portal: Option<outboxd_admin::portal::PortalOptions>,
     /// The name of this environment, for example `production`. The admin UI shows it, and an outbox
     /// that is recorded as belonging to another environment is refused. Default: none.
     pub environment: Option<String>,

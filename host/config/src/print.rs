@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use outboxd_admin::portal::PortalOptions;
 use outboxd_brokers::{BrokerOptions, Protocol};
 use outboxd_egress::{Proxies, RootsBase};
 use outboxd_plugin::{Pooling, Watch};
@@ -129,6 +130,7 @@ pub fn configuration(config: &Config) -> String {
         lines.push(format!("credentials.{} = {}", quoted(name), list(origins)));
     }
     lines.extend(proxy_lines(&config.proxies));
+    lines.extend(config.portal.iter().flat_map(portal_lines));
     lines.extend([
         String::new(),
         "[trust]".into(),
@@ -166,6 +168,20 @@ pub fn configuration(config: &Config) -> String {
     lines.extend(config.brokers.iter().flat_map(|(name, options)| broker_lines(name, options)));
     lines.extend(config.outboxes.iter().flat_map(outbox_entry_lines));
     lines.join("\n")
+}
+
+fn portal_lines(portal: &PortalOptions) -> Vec<String> {
+    let mut lines = vec![
+        String::new(),
+        "[portal]".into(),
+        format!("listen = {}", quoted(portal.listen)),
+        format!("url = {}", quoted(&portal.url)),
+        format!("# keys: {}", portal.keys.get().len()),
+        format!("title = {}", quoted(&portal.title)),
+    ];
+    lines.extend(portal.return_url.iter().map(|url| format!("return_url = {}", quoted(&url.url))));
+    lines.extend(portal.plugin.iter().map(|name| format!("plugin = {}", quoted(name))));
+    lines
 }
 
 fn location_lines(outbox: &OutboxConfig) -> Vec<String> {

@@ -69,7 +69,7 @@ fn the_page_names_every_key_and_no_other() {
     }
     // These are all sections except those whose keys are names, such as [secrets],
     // [grants.credentials] and [settings].
-    assert_eq!(compared, 16);
+    assert_eq!(compared, 17);
 }
 
 #[test]

@@ -105,6 +105,9 @@ pub fn resolve(
     let admin_read_only_token = read_token(admin::READ_ONLY_TOKEN);
     admin::check_read_only_token(&reader, admin_read_only_token.as_ref(), admin_token.as_ref());
 
+    let admin_tokens = [&admin_token, &admin_read_only_token];
+    let portal = super::portal::read(&reader.section("portal"), environment, purpose, admin_tokens);
+
     // Read the sections that others depend on. `ceiling` is the global allowlist and limits, which
     // no manifest can exceed, and `roots` are the trusted TLS certificates.
     let relay_section = reader.section("relay");
@@ -157,6 +160,7 @@ pub fn resolve(
         is_admin_open,
         admin_read_only_token,
         admin_prefix: admin::prefix(&reader),
+        portal,
         migrate: match reader.word("migrate", &["auto", "off"]) {
             Some("off") => MigrateMode::Off,
             _ => MigrateMode::Auto,

@@ -31,8 +31,24 @@ pub(super) fn secret(
     value_in(&reader.table(key)?, environment, |why| reader.error(key, why))
 }
 
+/// Reads the list of secrets under `key`. Returns `None` if one is unavailable, which is an error
+/// if they are required.
+pub(super) fn secret_list(
+    reader: &Reader,
+    key: &str,
+    environment: &Environment,
+    are_required: bool,
+) -> Option<Vec<SecretString>> {
+    let read = |table: &Reader| match are_required {
+        true => value_in(table, environment, |why| reader.error(key, why)),
+        false => available_value_in(table, environment),
+    };
+    // Read every table, or the keys of the later ones would be reported as unknown.
+    Vec::from_iter(reader.tables(key).iter().map(read)).into_iter().collect()
+}
+
 /// Reads the value that `table` refers to. `report` gets an error about the table as a whole.
-pub(super) fn value_in(
+fn value_in(
     table: &Reader,
     environment: &Environment,
     report: impl Fn(&str),
@@ -85,10 +101,7 @@ pub(super) fn secret_if_available(
 }
 
 /// Like [`value_in`], but reports nothing.
-pub(super) fn available_value_in(
-    table: &Reader,
-    environment: &Environment,
-) -> Option<SecretString> {
+fn available_value_in(table: &Reader, environment: &Environment) -> Option<SecretString> {
     let value = match (table.string("env"), table.string("file")) {
         (Some(name), _) => environment.get(&name),
         (None, path) => input::text_file(path?, SETTINGS_BYTES_MAX)

@@ -43,7 +43,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Starts loading the plugins, and keeps them from connecting to `admin_address`.
+    /// Starts loading the plugins, and keeps them from connecting to the relay's `listeners`.
     ///
     /// `store` is set if the relay has a single outbox. A plugin is then rejected if it needs a
     /// database privilege that is missing. With several outboxes, that check is skipped.
@@ -51,7 +51,7 @@ impl Delivery {
         config: &Config,
 
         store: Option<&Store>,
-        admin_address: Option<SocketAddr>,
+        listeners: Vec<SocketAddr>,
         required: RequiredPlugins,
     ) -> anyhow::Result<Delivery> {
         warn_about_settings(config);
@@ -66,8 +66,7 @@ impl Delivery {
         // Start the plugin host.
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
-        let options =
-            plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
+        let options = plugin_options_with_databases(config, listeners, &databases);
         let sandbox = SandboxOptions {
             slots: budget.calls.value,
             threads: config.threads,

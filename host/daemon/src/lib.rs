@@ -21,6 +21,7 @@ mod options;
 mod outbox;
 mod plugin_pauses;
 mod plugin_store;
+mod portal_server;
 pub mod process;
 mod rds;
 mod reload;
@@ -47,6 +48,7 @@ use self::delivery::Delivery;
 use self::environment::EnvironmentGuard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
+use self::portal_server::PortalServer;
 use self::reload::{LoadSettings, Reload};
 use self::tasks::Tasks;
 use self::tokens::Tokens;
@@ -106,6 +108,7 @@ impl Daemon {
             }
             None => None,
         };
+        let portal = PortalServer::open(&config, &tasks).await?;
         // With `[outboxes]`, the supervisor opens each outbox later, independently of the others.
         let store = if config.outboxes.is_empty() {
             let Some(store) = open::open_when_reachable(&config, options, shutdown).await? else {
@@ -118,7 +121,10 @@ impl Daemon {
 
         // Start to load the plugins, and apply `[limits]`, which all relays share.
         let admin_address = server.as_ref().map(|server| server.address);
-        let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
+        let portal_address = portal.as_ref().map(|server| server.address);
+        let listeners = admin_address.into_iter().chain(portal_address).collect();
+        let delivery = Delivery::prepare(&config, store.as_ref(), listeners, required)?;
+        let portal = portal.map(|server| server.with_plugins(&delivery));
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
         shared_limits.apply(&config, &config.limits);
         delivery.loading.wait_for_first_plugin().await;
@@ -147,6 +153,9 @@ impl Daemon {
                 .await;
                 let relay =
                     start_single_outbox(&outbox, &config, options, &delivery, &retention, &tasks);
+                if let Some(portal) = &portal {
+                    portal.add_outbox(None, outbox.store.admin.clone(), outbox.recent.clone());
+                }
                 let admin =
                     admin.map(|admin| admin.for_outbox(&outbox, &config.database, &config.table));
                 (
@@ -160,6 +169,7 @@ impl Daemon {
                     &config,
                     &delivery,
                     admin,
+                    portal,
                     retention.clone(),
                     &tasks,
                     shutdown.clone(),

@@ -35,8 +35,8 @@ pub async fn deliver_once(
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
     // Start loading the plugins in the background. `run --once` has no admin server.
-    let admin_address = None;
-    let mut delivery = Delivery::prepare(config, Some(&store), admin_address, required)?;
+    let listeners = Vec::new();
+    let mut delivery = Delivery::prepare(config, Some(&store), listeners, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(Some(&store), &tasks).apply(config, &config.limits);
     // The guard keeps the relay from delivering another environment's outbox.

@@ -1,8 +1,9 @@
 //! Reloads `outboxd.toml` and the plugins folder on SIGHUP.
 //!
-//! Changes to secrets, credentials, the brokers' credentials, `[retention]`, `[limits]` and the
-//! value of `admin_token` apply at once, and entries of `[outboxes]` are added and removed. Any
-//! other changed key needs a restart, and is named in the log. An invalid file changes nothing.
+//! Changes to secrets, credentials, the brokers' credentials, `[retention]`, `[limits]`,
+//! `portal.keys` and the value of `admin_token` apply at once, and entries of `[outboxes]` are
+//! added and removed. Any other changed key needs a restart, and is named in the log. An invalid
+//! file changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -114,7 +115,8 @@ impl Reload {
         }
     }
 
-    /// Applies the secrets, the credentials, the brokers' credentials and the admin tokens.
+    /// Applies the secrets, the credentials, the brokers' credentials, the admin tokens and the
+    /// portal's keys.
     fn apply_credentials(&mut self, loaded: &Config) {
         self.config.secrets.replace_with(&loaded.secrets);
         self.config.credentials.replace_with(&loaded.credentials);
@@ -127,6 +129,9 @@ impl Reload {
             {
                 running.login.store(broker.login.load_full());
             }
+        }
+        if let Some((running, loaded)) = self.config.portal.as_ref().zip(loaded.portal.as_ref()) {
+            running.keys.replace_with(&loaded.keys);
         }
         // Removing the token needs a restart, because the address that it protects is still served.
         if let (Some(_), Some(token)) = (&self.config.admin_token, &loaded.admin_token) {

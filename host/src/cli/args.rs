@@ -121,6 +121,9 @@ pub enum Command {
     /// deleted together with their copies, and their keys continue.
     /// Here, --state is delivered or dead, and --tenant matches every message that names the tenant
     Purge(PurgeArgs),
+    /// Make a link to a customer's webhook portal
+    #[command(subcommand)]
+    Portal(super::portal::PortalCommand),
     /// Keep relays of other environments from delivering from a copy of the outbox
     #[command(subcommand)]
     Environment(super::environment::EnvironmentCommand),

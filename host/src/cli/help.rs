@@ -10,7 +10,7 @@ pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Run a relay", &["run", "ui", "migrate", "privileges", "doctor", "environment"]),
     ("Inspect messages", &["stats", "ls", "messages", "failures", "changes"]),
     ("Send messages again", &["redrive", "replay", "messages retry-now"]),
-    ("Control delivery", &["pause", "resume", "keys", "endpoints", "purge"]),
+    ("Control delivery", &["pause", "resume", "keys", "endpoints", "portal", "purge"]),
     (
         "Work on plugins",
         &["plugin", "plugins", "plugin check", "plugin test", "plugin try", "plugin invoke"],

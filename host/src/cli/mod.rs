@@ -28,6 +28,7 @@ mod outbox;
 mod output;
 mod pause;
 mod plugin;
+mod portal;
 mod privileges;
 mod progress;
 mod publish;
@@ -121,6 +122,7 @@ async fn dispatch(global: &Global, command: Command) -> anyhow::Result<ExitCode>
         Command::Redrive(args) => actions::redrive(global, args).await?,
         Command::Replay(args) => replay::replay(global, args).await?,
         Command::Endpoints(command) => endpoints::endpoints(global, command).await?,
+        Command::Portal(command) => portal::portal(global, command)?,
         Command::Purge(args) => purge::purge(global, args).await?,
         Command::Environment(command) => environment::environment(global, command).await?,
         Command::Pause(args) => pause::pause(global, &args).await?,

@@ -112,6 +112,7 @@ fn redact_secrets_of(config: &Config) {
     let mut secrets = config.secrets.values();
     secrets.extend(config.admin_token.clone());
     secrets.extend(config.admin_read_only_token.clone());
+    secrets.extend(config.portal.iter().flat_map(|portal| portal.keys.get().to_vec()));
     for broker in config.brokers.values() {
         secrets.extend(broker.login.load().secrets().cloned());
     }

@@ -28,8 +28,8 @@ pub async fn deliver_all_once(
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let single_store = None;
-    let admin_address = None;
-    let mut delivery = Delivery::prepare(config, single_store, admin_address, required)?;
+    let listeners = Vec::new();
+    let mut delivery = Delivery::prepare(config, single_store, listeners, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(single_store, &tasks).apply(config, &config.limits);
     let shared = Shared::new(config, &delivery);

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outboxd_admin::portal::Portal;
 use outboxd_admin::{Admin, Outbox, Outboxes};
 use outboxd_base::redact;
 use outboxd_base::schedule::Schedule;
@@ -47,6 +48,7 @@ pub struct OutboxRunner {
     pub retention: LiveRetention,
     pub schedules: watch::Receiver<Vec<Schedule>>,
     pub admin: Option<SharedAdminState>,
+    pub portal: Option<Arc<Portal>>,
     /// The registry that the admin UI and the API read.
     pub outboxes: Outboxes,
     /// The names of the outboxes that have started and not yet ended.
@@ -75,6 +77,9 @@ impl OutboxRunner {
         self.update_admin(&outbox, Err("it is being opened".into()));
         let unregister = || {
             self.outboxes.remove(&name);
+            if let Some(portal) = &self.portal {
+                portal.remove_outbox(&name);
+            }
             self.shared.metrics.remove(&name);
             self.names.lock().remove(&name);
         };
@@ -249,6 +254,9 @@ impl OutboxRunner {
             store: open.store.admin.clone(),
         };
         self.shared.metrics.set(name.clone(), Some(figures));
+        if let Some(portal) = &self.portal {
+            portal.add_outbox(Some(name), open.store.admin.clone(), open.recent.clone());
+        }
         if let Some(admin) = &self.admin {
             self.update_admin(
                 outbox,

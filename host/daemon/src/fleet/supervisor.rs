@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use outboxd_admin::Outboxes;
+use outboxd_admin::portal::Portal;
 use outboxd_admin::problems::Severity;
 use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
@@ -52,6 +53,7 @@ impl Supervisor {
         config: &Config,
         delivery: &Delivery,
         admin: Option<SharedAdminState>,
+        portal: Option<Arc<Portal>>,
         retention: LiveRetention,
         tasks: &Tasks,
         shutdown: CancellationToken,
@@ -65,7 +67,16 @@ impl Supervisor {
         let outboxes = Outboxes::default();
         let names = Mutex::default();
         Arc::new(Supervisor {
-            runner: OutboxRunner { shared, retention, schedules, admin, outboxes, names, shutdown },
+            runner: OutboxRunner {
+                shared,
+                retention,
+                schedules,
+                admin,
+                portal,
+                outboxes,
+                names,
+                shutdown,
+            },
             sources: watch::Sender::new(config.outboxes.clone()),
             running: TaskTracker::new(),
             stopped: Mutex::new(Stopped::Drained),

@@ -11,6 +11,7 @@ mod host;
 mod machine;
 pub mod manifests;
 mod outboxes;
+mod portal;
 mod proxy;
 mod relay;
 mod retention;
@@ -62,6 +63,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     }
     findings.extend(host::examine(&config, &folder).into_iter().map(unnamed));
     findings.extend(machine::examine(&config).into_iter().map(unnamed));
+    findings.extend(portal::examine(&config, &folder).map(unnamed));
     findings.extend(proxy::examine(&config, &folder).await.map(unnamed));
     findings
         .extend(credentials::examine(&config.credentials, &folder).await.into_iter().map(unnamed));

@@ -14,6 +14,7 @@ mod openapi;
 mod outage;
 mod outboxes;
 mod overview;
+mod portal;
 mod replay;
 mod router;
 mod same_selection;

@@ -32,14 +32,18 @@ async fn the_committed_document_is_current() {
     let served = get(&admin(Arc::new(MemoryStore::default()), vec![], vec![]), "/api/openapi.json")
         .await
         .json();
-    let path = repository().join(FILE);
+    assert_committed(FILE, &served);
+}
+
+pub fn assert_committed(file: &str, served: &Value) {
+    let path = repository().join(file);
     if std::env::var_os("OUTBOXD_UPDATE_DOCS").is_some() {
         std::fs::write(&path, format!("{served:#}\n")).unwrap();
     }
 
     let committed: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
 
-    assert!(committed == served, "{FILE} is stale; run this test with OUTBOXD_UPDATE_DOCS=1");
+    assert!(committed == *served, "{file} is stale; run this test with OUTBOXD_UPDATE_DOCS=1");
 }
 
 fn plugin() -> PluginInfo {
@@ -158,7 +162,6 @@ async fn on_a_database() -> Vec<Value> {
 #[tokio::test]
 #[ignore = "needs another language; tests/all clients runs it"]
 async fn real_responses_of_every_route_validate() {
-    let tools = tool("openapi");
     let (admin, id) = populated().await;
     let message = format!("messages/{id}");
     let missing = format!("messages/{}", uuid::Uuid::nil());
@@ -208,8 +211,13 @@ async fn real_responses_of_every_route_validate() {
     let statuses =
         BTreeSet::from_iter(exchanges.iter().filter_map(|exchange| exchange["status"].as_u64()));
     assert_eq!(Vec::from_iter(statuses), [200, 400, 401, 403, 404, 413, 500, 503]);
-    let input = json!({ "document": get(&admin, "/api/openapi.json").await.json(), "exchanges": exchanges });
-    let mut python = Command::new(tools.join("bin/python"));
+    assert_valid(get(&admin, "/api/openapi.json").await.json(), exchanges);
+}
+
+/// Validates a document, and that it describes these exchanges, which must cover its routes.
+pub fn assert_valid(document: Value, exchanges: Vec<Value>) {
+    let input = json!({ "document": document, "exchanges": exchanges });
+    let mut python = Command::new(tool("openapi").join("bin/python"));
     let mut validator = python
         .arg(repository().join("tests/admin/openapi/validate.py"))
         .stdin(Stdio::piped())

@@ -8,6 +8,7 @@ mod load_balancer;
 mod log_and_overview;
 mod message_details;
 mod on_call;
+mod portal;
 mod proxies;
 
 use outboxd_test_support::browser::Browser;

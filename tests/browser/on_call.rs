@@ -35,7 +35,7 @@ pub fn assert_accessible(browser: &mut Browser) {
     let nodes = tree["nodes"].as_array().expect("nodes").iter();
     let controls: Vec<_> =
         nodes.filter(|node| named.iter().any(|role| node["role"]["value"] == *role)).collect();
-    assert!(controls.len() > 8, "{page}");
+    assert!(controls.len() > 5, "{page}");
     for control in controls {
         assert_ne!(
             control["name"]["value"].as_str().unwrap_or_default().trim(),

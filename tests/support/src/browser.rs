@@ -50,6 +50,8 @@ impl Browser {
             // Chromium's own sandbox can't start as root, nor in most containers. Only our own
             // pages are opened.
             .arg("--no-sandbox")
+            // A frame of the same site then stays in its page's process, where a test can read it.
+            .arg("--disable-features=OriginKeyedProcessesByDefault")
             .arg("--host-resolver-rules=MAP evil.example 127.0.0.1, MAP outbox.example 127.0.0.1")
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .arg("about:blank")
@@ -131,6 +133,32 @@ impl Browser {
             assert!(Instant::now() < deadline, "the page never loaded");
             let event = self.read();
             self.events.push(event);
+        }
+    }
+
+    /// Runs an action that leads through other pages, and waits until the page or a frame has
+    /// loaded a URL that contains `part`. Returns the ID of that frame.
+    pub fn arrive_at(&mut self, part: &str, leave: impl FnOnce(&mut Browser)) -> Value {
+        let mut next = self.events.len();
+        leave(self);
+        let mut frame = Value::Null;
+        loop {
+            if next == self.events.len() {
+                let event = self.read();
+                self.events.push(event);
+            }
+            let event = &self.events[next];
+            let parameters = &event["params"];
+            if event["method"] == "Page.frameNavigated"
+                && parameters["frame"]["url"].as_str().is_some_and(|url| url.contains(part))
+            {
+                frame = parameters["frame"]["id"].clone();
+            } else if event["method"] == "Page.frameStoppedLoading"
+                && parameters["frameId"] == frame
+            {
+                return frame;
+            }
+            next += 1;
         }
     }
 

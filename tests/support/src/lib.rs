@@ -18,6 +18,7 @@ pub mod mysql;
 pub mod nginx;
 pub mod pgbouncer;
 pub mod port;
+pub mod portal;
 pub mod postgres;
 pub mod process;
 pub mod proxy;

@@ -9,6 +9,8 @@ from .models import Order
 
 PRICES = {"tea": Decimal("4.90"), "teapot": Decimal("24.50")}
 QUANTITY_MAX = 100
+# A real shop takes the customer from the login.
+CUSTOMER = "acme"
 
 
 class InvalidOrder(Exception):
@@ -28,4 +30,5 @@ def place_order(session: Session, product: object, quantity: object) -> Order:
     session.flush()
     payment = {"order": order.id, "reference": order.reference, "placed_at": order.placed_at, "total": PRICES[product] * quantity}
     publish(session, "payments.requested", payment)
+    publish(session, "orders.placed", {"order": order.id, "product": product, "quantity": quantity}, headers={"tenant": CUSTOMER})
     return order

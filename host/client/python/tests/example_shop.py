@@ -40,10 +40,10 @@ class Shop:
         return (self.directory / "log").read_text()
 
 
-def unused_port() -> int:
+def unused_port(first: int) -> int:
     """Returns a port below those that the kernel assigns, so that no connection takes it before the shop does."""
-    for step in range(2000):
-        port = 30000 + (os.getpid() + step) % 2000
+    for step in range(1000):
+        port = first + (os.getpid() + step) % 1000
         with socket.socket() as probe:
             if probe.connect_ex(("127.0.0.1", port)) != 0:
                 return port
@@ -52,8 +52,9 @@ def unused_port() -> int:
 
 @contextmanager
 def running_shop(directory: Path) -> Iterator[Shop]:
-    port = unused_port()
+    port = unused_port(30000)
     settings = {"RUN_DIR": str(directory), "PORT": str(port), "OUTBOXD_ADMIN": "off", "PYTHONPATH": ""}
+    settings["PORTAL_PORT"] = str(unused_port(31000))
     with (directory / "log").open("w") as log:
         process = subprocess.Popen(EXAMPLE / "start", env=os.environ | settings, stdout=log, stderr=log)
     try:

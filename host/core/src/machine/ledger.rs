@@ -316,8 +316,10 @@ impl Ledger {
         let MemoryBudget { calls, reserve, margin, .. } = self.budget;
         let call = &self.calls[&id];
         let bytes = request.bytes + call.room_for_copy(request);
-        let oldest_holds = self.calls.values().next().map_or(0, |oldest| oldest.held);
-        let share_left = (reserve / 16 * 9).saturating_sub(oldest_holds);
+        // Only its guest's memory is certain to come back for the next oldest call. The rest of
+        // what it holds may be bodies that are gone, or memory that it never wrote to.
+        let oldest_has_grown = self.calls.values().next().map_or(0, |oldest| oldest.grown);
+        let share_left = (reserve / 16 * 9).saturating_sub(oldest_has_grown);
         let floor = match rank {
             Rank::Oldest => margin,
             Rank::Small => self.budget.left_for_claims(),
@@ -381,7 +383,7 @@ impl Ledger {
         if matches!(request.purpose, Purpose::Growth | Purpose::Body) {
             call.unwritten = Some((request.bytes, now));
         }
-        if request.purpose == Purpose::Growth {
+        if matches!(request.purpose, Purpose::Start | Purpose::Growth) {
             call.grown += request.bytes;
         }
     }

@@ -255,6 +255,22 @@ fn calls_of_many_plugins_leave_the_oldest_enough_to_finish() {
 }
 
 #[test]
+fn bodies_that_the_oldest_call_has_dropped_do_not_cost_the_next_its_share() {
+    let mut relay = Relay::new(256);
+    let [oldest, next] = [relay.open(0), relay.open(0)];
+    assert_eq!(relay.ask(oldest, Purpose::Body, 60 * MIB, true), Decision::Granted);
+    relay.written.remove(&oldest);
+    for plugin in 1..20 {
+        let id = relay.open(plugin);
+        while relay.grow_with(id, 4, true) == Decision::Granted {}
+    }
+
+    relay.close(oldest);
+
+    assert_eq!(relay.grow_with(next, 60, true), Decision::Granted);
+}
+
+#[test]
 fn nothing_is_claimed_or_started_while_the_oldest_call_has_taken_everything() {
     let mut relay = Relay::new(128);
     let upload = relay.open(UPLOADS);

@@ -1,7 +1,7 @@
 //! Reads `endpoint_keys`, the keys that seal the secrets of customers' endpoints.
 
+use outboxd_base::redact;
 use outboxd_base::toml_reader::Reader;
-use outboxd_base::{input, redact};
 use outboxd_store::EndpointKeys;
 use secrecy::ExposeSecret as _;
 
@@ -15,7 +15,7 @@ pub(super) fn read(reader: &Reader, environment: &Environment, purpose: Purpose)
     let Some(texts) = secret_list(reader, KEY, environment, purpose == Purpose::Plugins) else {
         return EndpointKeys::unavailable();
     };
-    let texts = texts.iter().map(|text| input::without_bom(text.expose_secret()));
+    let texts = texts.iter().map(|text| text.expose_secret());
     EndpointKeys::parse(texts, redact::masked_endpoint_url)
         .map_err(|why| reader.error(KEY, why))
         .unwrap_or_default()

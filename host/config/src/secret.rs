@@ -44,7 +44,8 @@ pub(super) fn secret_list(
         false => available_value_in(table, environment),
     };
     // Read every table, or the keys of the later ones would be reported as unknown.
-    Vec::from_iter(reader.tables(key).iter().map(read)).into_iter().collect()
+    let secrets = Vec::from_iter(reader.tables(key).iter().map(read));
+    secrets.into_iter().map(|it| Some(input::without_bom(it?.expose_secret()).into())).collect()
 }
 
 /// Reads the value that `table` refers to. `report` gets an error about the table as a whole.

@@ -19,6 +19,7 @@ const INVALID_FORMAT: &str =
     "invalid endpoint format: use a name of 1 to 64 letters, digits, \".\", \"_\" and \"-\"";
 const INVALID_FIELDS: &str = "invalid endpoint filter: use an object of at most 10 fields, with names such as \"payload.region\"";
 const INVALID_VALUES: &str = "invalid endpoint filter: give each field a value, a list of values, or a range of numbers as in {\"min\": 1, \"max\": 9}";
+const EMPTY_RANGE: &str = "invalid endpoint filter: a range's minimum is above its maximum";
 const TOO_MANY_VALUES: &str = "invalid endpoint filter: use at most 100 values in total";
 
 type Object<'a> = BTreeMap<String, &'a RawValue>;
@@ -69,13 +70,17 @@ impl EndpointConfig {
         if text.len() > BYTES_MAX {
             return Err(INVALID_CONFIG.into());
         }
-        // PostgreSQL can't store a NUL.
-        let has_nul = |(_, condition): &(String, Condition)| match condition {
-            Condition::OneOf(values) => values.iter().any(|value| value.text().contains('\0')),
-            Condition::Range { .. } => false,
-        };
-        if EndpointConfig::parse(text)?.filter.iter().any(has_nul) {
-            return Err(INVALID_VALUES.into());
+        for (_, condition) in EndpointConfig::parse(text)?.filter {
+            match condition {
+                // PostgreSQL can't store a NUL.
+                Condition::OneOf(values) if values.iter().any(|it| it.text().contains('\0')) => {
+                    return Err(INVALID_VALUES.into());
+                }
+                Condition::Range { min: Some(min), max: Some(max) } if min > max => {
+                    return Err(EMPTY_RANGE.into());
+                }
+                _ => {}
+            }
         }
         Ok(())
     }

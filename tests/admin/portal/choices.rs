@@ -45,6 +45,8 @@ fn a_choice_outside_the_grants_or_the_catalog_is_refused() {
             "orders.shipped has no total",
         ),
         (json!({ "filter": { "payload.total": { "over": 1 } } }), "invalid endpoint filter"),
+        (json!({ "filter": { "payload.total": { "min": 5, "max": 1 } } }), "above its maximum"),
+        (json!({ "headers": { "a": "1", "A": "2" } }), "listed twice"),
         (json!({ "filter": [] }), "invalid endpoint filter"),
         (json!({ "format": "payload" }), "use one of slack, standard"),
         (json!({ "headers": { "webhook-id": "a" } }), "reserved"),

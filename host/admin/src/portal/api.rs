@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query};
+use axum::http::StatusCode;
 use axum::middleware::map_response;
 use axum::{Json, Router};
 use outboxd_store::Deliveries;
@@ -232,7 +233,9 @@ async fn list_deliveries(
 ) -> Reply<DeliveryPage> {
     let Query(DeliveryQuery { failed, after, limit }) = query?;
     let which = if failed == Some(true) { Deliveries::Failed } else { Deliveries::All };
-    let after = after.as_deref().map(parse_id).transpose()?;
+    let after = after.as_deref().map(parse_id).transpose().map_err(|_| {
+        Failure::new(StatusCode::BAD_REQUEST, r#""after" must be the "next" of a page"#)
+    })?;
     Ok(Json(tenant.deliveries(&endpoint, which, after, limit.unwrap_or(25).clamp(1, 100)).await?))
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether a customer may choose a URL, event types, a filter, a format and headers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules as rules;
 use outboxd_core::{TopicPattern, one_line};
@@ -79,8 +79,12 @@ impl EndpointSettings {
     }
 
     fn check_headers(&self) -> Result<(), String> {
+        let mut names = BTreeSet::new();
         for (name, value) in self.new_headers() {
             let shown = one_line(&name, 100);
+            if !names.insert(name.to_ascii_lowercase()) {
+                return Err(format!("the header {shown:?} is listed twice"));
+            }
             if rules::check_headers(&BTreeMap::from([(name, String::new())])).is_err() {
                 return Err(format!(
                     "the header {shown:?} is reserved or invalid; use a name such as x-api-key"
@@ -113,13 +117,13 @@ fn check_url(offer: &Offer, url: &str) -> Result<(), String> {
         return Err(format!("enter the full URL, without {}", rules::MASK));
     }
     let destination = rules::check_url(url).ok().and_then(|()| destination_of(url)).ok_or(
-        "enter a URL such as https://example.com/webhooks, without spaces, a password or a #",
+        "enter a URL such as https://example.com/webhooks, with a valid port, and without spaces, non-ASCII characters, a password or a #",
     )?;
     if offer.manifest.allows_endpoint(&destination) {
         return Ok(());
     }
     // The allowed hosts may be internal ones, so the error doesn't list them.
-    let advice = if url.starts_with("http:") { "a public https:// URL" } else { "another host" };
+    let advice = if url.starts_with("http:") { "a public https:// URL" } else { "another URL" };
     Err(format!("webhooks can't be sent to {destination}; use {advice}"))
 }
 

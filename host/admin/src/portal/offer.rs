@@ -23,9 +23,13 @@ impl Offer {
         let Some((name, manifest)) = plugins.pop() else {
             return Err(match wanted {
                 Some(name) => {
-                    format!("portal.plugin is {name:?}, but no such plugin has endpoints")
+                    format!(
+                        "portal.plugin is {name:?}, but no such plugin with endpoints has loaded"
+                    )
                 }
-                None => "no plugin has endpoints; add that setting to a manifest".into(),
+                None => {
+                    r#"no plugin with endpoints has loaded; "outboxd doctor" lists mistakes"#.into()
+                }
             });
         };
         if let Some((other, _)) = plugins.first() {

@@ -7,6 +7,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use outboxd_core::endpoint_rules::check_tenant;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::hs256;
 use super::options::PortalOptions;
@@ -75,6 +76,10 @@ impl Claims {
             return invalid("it is larger than 3 KiB");
         }
         let claims = decode(token, options).map_err(|error| describe(&error, &options.url))?;
+        // The library has checked the types of the required claims.
+        let claims: Claims = serde_path_to_error::deserialize(claims).map_err(|error| {
+            TokenError::Invalid(format!("its \"{}\" is invalid: {}", error.path(), error.inner()))
+        })?;
         let seconds_left = claims.seconds_left(now_ms);
         if check_tenant(&claims.sub).is_err() {
             invalid("its \"sub\" must have 1 to 255 bytes and no control characters")
@@ -93,7 +98,7 @@ impl Claims {
 }
 
 /// Checks the algorithm, the signature and the audience.
-fn decode(token: &str, options: &PortalOptions) -> Result<Claims, Error> {
+fn decode(token: &str, options: &PortalOptions) -> Result<Value, Error> {
     hs256::install();
     let mut validation = Validation::new(Algorithm::HS256);
     validation.set_audience(&[options.url.clone(), format!("{}/", options.url)]);
@@ -106,7 +111,7 @@ fn decode(token: &str, options: &PortalOptions) -> Result<Claims, Error> {
         let key = DecodingKey::from_secret(key.expose_secret().as_bytes())?;
         jsonwebtoken::decode(token, &key, &validation).map(|data| data.claims)
     };
-    let is_other_key = |result: &Result<Claims, Error>| {
+    let is_other_key = |result: &Result<Value, Error>| {
         result.as_ref().is_err_and(|error| matches!(error.kind(), ErrorKind::InvalidSignature))
     };
     let found = options.keys.get().iter().map(with_key).find(|result| !is_other_key(result));
@@ -118,8 +123,13 @@ fn describe(error: &Error, audience: &str) -> TokenError {
         ErrorKind::InvalidSignature => "it was signed with another key".into(),
         ErrorKind::InvalidAlgorithm => "its algorithm must be HS256".into(),
         ErrorKind::InvalidAudience => format!("its \"aud\" must be {audience}"),
-        ErrorKind::MissingRequiredClaim(name) => format!("it has no valid {name:?}"),
+        ErrorKind::MissingRequiredClaim(name) if name == "sub" => {
+            "it has no string in \"sub\"".into()
+        }
+        ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name) => {
+            format!("it has no valid {name:?}")
+        }
         ErrorKind::ImmatureSignature => "its \"nbf\" is in the future".into(),
-        _ => "it must be a JWT with HS256, a string in \"sub\" and \"user\", a number in \"exp\", and \"read\" or \"write\" in \"scope\"".into(),
+        _ => "it must be a JWT with HS256".into(),
     })
 }

@@ -76,6 +76,7 @@ fn attempt(attempt: &Attempt, is_open: bool) -> Markup {
                 h3 { "Response" }
                 @match attempt.response.as_deref().filter(|body| !body.is_empty()) {
                     Some(body) => (code_block("Response body", body)),
+                    None if attempt.http_status == Some(204) => p.hint { "It had no body." },
                     None => p.hint { "No body was recorded." },
                 }
             }

@@ -42,7 +42,7 @@ pub async fn show(
             h1 { "Your signing secret" }
             p { b { (text(&endpoint.url, 2100)) } }
             @if let Some(secret) = &secret {
-                p { "Store it on your server now, because we won't show it again. Use it to "
+                p { "Store it on your server now, because we show it only for a minute. Use it to "
                     a href=(site.url("/signatures")) target="_blank" { "verify that a request is from us" } "." }
                 div.secret { code #secret { (text(secret, 255)) } button #copy type="button" aria-live="polite" { "Copy" } }
             } @else {

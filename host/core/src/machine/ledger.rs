@@ -111,8 +111,8 @@ pub struct Ledger {
     /// The highest measurement so far. No call can get more.
     left_max: u64,
     measure_at: Instant,
-    /// The bytes that were granted since the measurement.
-    granted_since: u64,
+    /// The bytes that are granted, but that the measurement doesn't show.
+    unmeasured: u64,
 }
 
 #[derive(Default)]
@@ -136,6 +136,8 @@ struct Waiter {
     plugin: PluginId,
     rank: Rank,
     has_effects: bool,
+    /// Its `set_aside` if its guest waits, and so can't send a body. The oldest call may use that.
+    lends: u64,
 }
 
 impl Ledger {
@@ -150,7 +152,7 @@ impl Ledger {
             measured_left: None,
             left_max: 0,
             measure_at: now,
-            granted_since: 0,
+            unmeasured: 0,
         }
     }
 
@@ -183,6 +185,7 @@ impl Ledger {
             return Decision::End(EndCause::MadeRoom);
         }
         let plugin = call.plugin;
+        let lends = if request.purpose == Purpose::Growth { call.set_aside } else { 0 };
         let needs = call.held + request.bytes;
         // Most requests fit as they are, which saves looking at the other calls.
         let fits_as_ordinary = self.missing(id, request, Rank::Ordinary) == 0;
@@ -201,7 +204,7 @@ impl Ledger {
             return Decision::Granted;
         }
 
-        let waiter = Waiter { plugin, rank, has_effects: request.has_effects };
+        let waiter = Waiter { plugin, rank, has_effects: request.has_effects, lends };
         let is_new_wait = self.waiting.insert(id, waiter).is_none();
         if missing == 0 || is_behind || rank == Rank::Ordinary {
             return Decision::Wait;
@@ -237,7 +240,7 @@ impl Ledger {
         call.unwritten = None;
         call.held += uncovered;
         self.held += uncovered;
-        self.granted_since += uncovered;
+        self.unmeasured += uncovered;
     }
 
     /// Returns the calls that should ask again after a change: each plugin's oldest waiting call,
@@ -259,7 +262,7 @@ impl Ledger {
     /// Returns whether the caller has to measure the memory, and call [`Ledger::set_left`].
     pub fn needs_measurement(&self, now: Instant) -> bool {
         let spare = self.measured_left.map(|left| left.saturating_sub(self.budget.reserve));
-        now >= self.measure_at || spare.is_some_and(|spare| self.granted_since > spare / 2)
+        now >= self.measure_at || spare.is_some_and(|spare| self.unmeasured > spare / 2)
     }
 
     /// Records how many bytes the system has left for this process, if that is known.
@@ -268,20 +271,23 @@ impl Ledger {
             let unwritten = call.unwritten.filter(|(_, at)| now < *at + WRITTEN_WITHIN);
             call.set_aside + unwritten.map_or(0, |(bytes, _)| bytes)
         };
-        self.measured_left =
-            left.map(|left| left.saturating_sub(self.calls.values().map(promised).sum()));
+        self.measured_left = left;
         self.left_max = self.left_max.max(left.unwrap_or(self.budget.limit));
-        self.granted_since = 0;
+        self.unmeasured = self.calls.values().map(promised).sum();
         let spare = self.left().saturating_sub(self.budget.reserve);
         self.measure_at = now + MemoryBudget::measure_again_after(spare);
     }
 
-    /// Returns the bytes that are left. Without a measurement, it assumes that the relay itself
-    /// takes a quarter of the limit.
     fn left(&self) -> u64 {
+        self.left_with(0)
+    }
+
+    /// Returns the bytes that are left if calls lend these. Without a measurement, it assumes that
+    /// the relay itself takes a quarter of the limit.
+    fn left_with(&self, lent: u64) -> u64 {
         match self.measured_left {
-            Some(left) => left.saturating_sub(self.granted_since),
-            None => (self.budget.limit / 4 * 3).saturating_sub(self.held),
+            Some(left) => (left + lent).saturating_sub(self.unmeasured),
+            None => (self.budget.limit / 4 * 3 + lent).saturating_sub(self.held),
         }
     }
 
@@ -334,7 +340,11 @@ impl Ledger {
             _ => bytes,
         };
         let beyond_budget = (self.held + bytes).saturating_sub(calls);
-        let beyond_left = (new_bytes + floor).saturating_sub(self.left());
+        let lent = match rank {
+            Rank::Oldest => self.waiting.range(id + 1..).map(|(_, waiter)| waiter.lends).sum(),
+            _ => 0,
+        };
+        let beyond_left = (new_bytes + floor).saturating_sub(self.left_with(lent));
         if rank == Rank::Ordinary { beyond_left.max(beyond_budget) } else { beyond_left }
     }
 
@@ -376,9 +386,9 @@ impl Ledger {
         call.upload_left -= for_copy;
         call.held += request.bytes + for_copy;
         self.held += request.bytes + for_copy;
-        self.granted_since += for_copy;
+        self.unmeasured += for_copy;
         if request.purpose != Purpose::Start {
-            self.granted_since += request.bytes;
+            self.unmeasured += request.bytes;
         }
         if matches!(request.purpose, Purpose::Growth | Purpose::Body) {
             call.unwritten = Some((request.bytes, now));

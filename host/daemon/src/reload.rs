@@ -93,13 +93,14 @@ impl Reload {
         };
         self.add_and_remove_outboxes(&loaded);
         let restart_keys = keys_needing_restart(&self.config, &loaded);
+        let portal = if self.config.portal.is_some() { "portal.keys, " } else { "" };
+        let reloaded = format!(
+            "{portal}limits, credentials, secrets, admin_token and retention were reloaded"
+        );
         if restart_keys.is_empty() {
-            info!("SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded");
+            info!("SIGHUP: {reloaded}");
         } else {
-            warn!(
-                "SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded, but a restart is needed for {}",
-                restart_keys.join(", ")
-            );
+            warn!("SIGHUP: {reloaded}, but a restart is needed for {}", restart_keys.join(", "));
         }
         self.apply_credentials(&loaded);
         self.apply_retention(&loaded);

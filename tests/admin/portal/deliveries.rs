@@ -162,6 +162,21 @@ fn a_handlers_payload_error_log_and_other_requests_stay_hidden() {
 }
 
 #[test]
+fn a_webhook_that_a_handler_drops_is_shown_as_skipped() {
+    let portal = Fixture::new();
+    portal.write("hooks.js", "export function handle() {}");
+    portal.write("hooks.toml", &MANIFEST.replace("component = 'builtin:webhook'", ""));
+    let endpoint = portal.add("acme");
+    portal.publish("acme", json!({ "order": 7 }));
+    portal.deliver();
+
+    let delivery = portal.get("acme", &portal.newest("acme", &endpoint)).json();
+
+    assert_eq!(delivery["status"], "skipped");
+    assert_eq!(delivery["explanation"], "We didn't send this event to this endpoint.");
+}
+
+#[test]
 fn customers_text_and_their_servers_responses_stay_text() {
     let portal = Fixture::new();
     let hostile = r#""'><canary x=y></pre></textarea><script>alert(1)</script>"#;

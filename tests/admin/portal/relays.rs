@@ -139,6 +139,7 @@ fn the_listener_limits_headers_and_connections_and_lets_the_application_call_the
 
     assert!(preflight.starts_with("HTTP/1.1 200"), "{preflight}");
     assert!(preflight.contains("access-control-allow-origin: https://app.example.com\r\n"));
+    assert!(preflight.contains("access-control-expose-headers: retry-after\r\n"));
     assert!(!get(&format!("x: {}\r\n", "a".repeat(100 << 10))).contains("200 OK"));
     // They send nothing, so they are closed after a while, and then others get in.
     let mut idle = Vec::new();

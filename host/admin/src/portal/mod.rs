@@ -87,6 +87,7 @@ async fn finish(State(portal): State<Arc<Portal>>, request: Request, next: Next)
     if let Some(origin) = application.filter(|_| is_api) {
         headers.push(("access-control-allow-origin", origin));
         headers.push(("access-control-allow-headers", "authorization, content-type"));
+        headers.push(("access-control-expose-headers", "retry-after"));
     }
     if response.status() == StatusCode::TOO_MANY_REQUESTS {
         headers.push(("retry-after", "60"));

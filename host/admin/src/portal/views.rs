@@ -28,7 +28,7 @@ pub struct Endpoint {
     pub format: String,
     pub header_names: Vec<String>,
     pub status: EndpointStatus,
-    /// The first failure since the last success.
+    /// The first failure since the last success, or since the endpoint was last changed.
     pub failing_since_ms: Option<i64>,
     /// `gone` after a 410 response, `failing` after a long outage, or `manual`.
     pub disabled_reason: Option<&'static str>,
@@ -116,6 +116,7 @@ impl DeliveryStatus {
     pub fn of(row: &EndpointDelivery) -> DeliveryStatus {
         let attempts_ended = row.attempts - i64::from(row.status == "processing");
         match (row.status.as_str(), reason_of(row)) {
+            ("delivered", _) if was_dropped(row) => DeliveryStatus::Skipped,
             ("delivered", _) => DeliveryStatus::Delivered,
             ("dead", Some(Reason::Discarded | Reason::Expired)) => DeliveryStatus::Skipped,
             ("dead", _) => DeliveryStatus::Failed,
@@ -127,6 +128,14 @@ impl DeliveryStatus {
     pub fn has_failed(self) -> bool {
         matches!(self, DeliveryStatus::Retrying | DeliveryStatus::Failed)
     }
+}
+
+/// Returns whether a handler has finished a webhook without a request to its endpoint. After a
+/// retry, an earlier attempt may have made that request.
+fn was_dropped(row: &EndpointDelivery) -> bool {
+    let has_one_attempt = row.attempts == 1 && row.last_attempt_at_ms.is_some();
+    let has_no_result = row.http_status.is_none() && row.response.is_none();
+    row.status == "delivered" && has_one_attempt && has_no_result
 }
 
 fn reason_of(row: &EndpointDelivery) -> Option<Reason> {
@@ -166,11 +175,13 @@ impl Delivery {
         };
         let explanation = match status {
             DeliveryStatus::Delivered | DeliveryStatus::Pending => None,
+            _ if was_dropped(&row) => Some("We didn't send this event to this endpoint."),
             DeliveryStatus::Skipped if !is_unwanted => Some("It was cancelled or has expired."),
             _ if may_have_arrived(&row) => Some("It may have arrived, so it wasn't retried."),
             _ if response_says_why => None,
             _ => Some("There was a problem on our side."),
         };
+        let is_cancelled = status == DeliveryStatus::Skipped && !is_unwanted && !was_dropped(&row);
         Delivery {
             event_type: event_type.into(),
             webhook_id: row.message_id.unwrap_or_default(),
@@ -178,7 +189,7 @@ impl Delivery {
             is_test,
             status,
             explanation,
-            is_withdrawn: facts.is_expired || (status == DeliveryStatus::Skipped && !is_unwanted),
+            is_withdrawn: facts.is_expired || is_cancelled,
             attempts: row.attempts,
             created_at_ms: row.created_at_ms,
             next_attempt_at_ms: row.next_attempt_at_ms,

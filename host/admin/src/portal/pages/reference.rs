@@ -15,12 +15,12 @@ const EXAMPLES: [(&str, &str, &str); 2] = [
     (
         "Node.js",
         "npm install standardwebhooks",
-        "import { Webhook } from 'standardwebhooks';\n\n// It throws if the signature is wrong.\nnew Webhook(secret).verify(body, headers);",
+        "import { Webhook } from 'standardwebhooks';\n\n// Pass the raw body. It throws if the signature is wrong.\nnew Webhook(secret).verify(body, headers);",
     ),
     (
         "Python",
         "pip install standardwebhooks",
-        "from standardwebhooks import Webhook\n\n# It raises an error if the signature is wrong.\nWebhook(secret).verify(body, headers)",
+        "from standardwebhooks import Webhook\n\n# Pass the raw body. It raises an error if the signature is wrong.\nWebhook(secret).verify(body, headers)",
     ),
 ];
 

@@ -253,11 +253,10 @@ fn the_api_erases_and_a_running_relay_forgets_the_errors() {
     assert_contains(&erase(json!({ "key": NAME, "dry_run": true })), &[r#""count":1,"changed":0"#]);
     assert_contains(&erase(json!({ "key": NAME })), &[r#""count":1,"changed":1"#]);
 
-    assert!(wait_for(PATIENCE, || !get(&admin, "/api/failures").contains(NAME)));
-    let shown =
-        ["/", "/failures", "/api/causes", "/api/plugins"].map(|path| get(&admin, path)).concat()
-            + &dump(&stage.database);
-    assert!(!shown.contains(NAME), "{shown}");
+    // The overview's counts and the recent failures are refreshed independently.
+    let pages = ["/", "/failures", "/api/failures", "/api/causes", "/api/plugins"];
+    let shown = || pages.map(|path| get(&admin, path)).concat() + &dump(&stage.database);
+    assert!(wait_for(PATIENCE, || !shown().contains(NAME)), "{}", shown());
     assert_contains(
         &get(&admin, "/api/activity"),
         &["cancelled: somebody.else", "cancelled (erased "],

@@ -113,6 +113,8 @@ pub struct Ledger {
     measure_at: Instant,
     /// The bytes that are granted, but that the measurement doesn't show.
     unmeasured: u64,
+    /// Beyond this, it is time to measure again.
+    unmeasured_max: u64,
 }
 
 #[derive(Default)]
@@ -153,6 +155,7 @@ impl Ledger {
             left_max: 0,
             measure_at: now,
             unmeasured: 0,
+            unmeasured_max: 0,
         }
     }
 
@@ -261,8 +264,7 @@ impl Ledger {
 
     /// Returns whether the caller has to measure the memory, and call [`Ledger::set_left`].
     pub fn needs_measurement(&self, now: Instant) -> bool {
-        let spare = self.measured_left.map(|left| left.saturating_sub(self.budget.reserve));
-        now >= self.measure_at || spare.is_some_and(|spare| self.unmeasured > spare / 2)
+        now >= self.measure_at || self.unmeasured > self.unmeasured_max
     }
 
     /// Records how many bytes the system has left for this process, if that is known.
@@ -275,6 +277,7 @@ impl Ledger {
         self.left_max = self.left_max.max(left.unwrap_or(self.budget.limit));
         self.unmeasured = self.calls.values().map(promised).sum();
         let spare = self.left().saturating_sub(self.budget.reserve);
+        self.unmeasured_max = left.map_or(u64::MAX, |_| self.unmeasured + spare / 2);
         self.measure_at = now + MemoryBudget::measure_again_after(spare);
     }
 

@@ -111,10 +111,8 @@ pub struct Ledger {
     /// The highest measurement so far. No call can get more.
     left_max: u64,
     measure_at: Instant,
-    /// The bytes that are granted, but that the measurement doesn't show.
-    unmeasured: u64,
-    /// Beyond this, it is time to measure again.
-    unmeasured_max: u64,
+    /// The bytes that were granted since the measurement.
+    granted_since: u64,
 }
 
 #[derive(Default)]
@@ -138,8 +136,6 @@ struct Waiter {
     plugin: PluginId,
     rank: Rank,
     has_effects: bool,
-    /// Its `set_aside` if its guest waits, and so can't send a body. The oldest call may use that.
-    lends: u64,
 }
 
 impl Ledger {
@@ -154,8 +150,7 @@ impl Ledger {
             measured_left: None,
             left_max: 0,
             measure_at: now,
-            unmeasured: 0,
-            unmeasured_max: 0,
+            granted_since: 0,
         }
     }
 
@@ -188,7 +183,6 @@ impl Ledger {
             return Decision::End(EndCause::MadeRoom);
         }
         let plugin = call.plugin;
-        let lends = if request.purpose == Purpose::Growth { call.set_aside } else { 0 };
         let needs = call.held + request.bytes;
         // Most requests fit as they are, which saves looking at the other calls.
         let fits_as_ordinary = self.missing(id, request, Rank::Ordinary) == 0;
@@ -207,7 +201,7 @@ impl Ledger {
             return Decision::Granted;
         }
 
-        let waiter = Waiter { plugin, rank, has_effects: request.has_effects, lends };
+        let waiter = Waiter { plugin, rank, has_effects: request.has_effects };
         let is_new_wait = self.waiting.insert(id, waiter).is_none();
         if missing == 0 || is_behind || rank == Rank::Ordinary {
             return Decision::Wait;
@@ -243,7 +237,7 @@ impl Ledger {
         call.unwritten = None;
         call.held += uncovered;
         self.held += uncovered;
-        self.unmeasured += uncovered;
+        self.granted_since += uncovered;
     }
 
     /// Returns the calls that should ask again after a change: each plugin's oldest waiting call,
@@ -264,7 +258,8 @@ impl Ledger {
 
     /// Returns whether the caller has to measure the memory, and call [`Ledger::set_left`].
     pub fn needs_measurement(&self, now: Instant) -> bool {
-        now >= self.measure_at || self.unmeasured > self.unmeasured_max
+        let spare = self.measured_left.map(|left| left.saturating_sub(self.budget.reserve));
+        now >= self.measure_at || spare.is_some_and(|spare| self.granted_since > spare / 2)
     }
 
     /// Records how many bytes the system has left for this process, if that is known.
@@ -273,24 +268,20 @@ impl Ledger {
             let unwritten = call.unwritten.filter(|(_, at)| now < *at + WRITTEN_WITHIN);
             call.set_aside + unwritten.map_or(0, |(bytes, _)| bytes)
         };
-        self.measured_left = left;
+        self.measured_left =
+            left.map(|left| left.saturating_sub(self.calls.values().map(promised).sum()));
         self.left_max = self.left_max.max(left.unwrap_or(self.budget.limit));
-        self.unmeasured = self.calls.values().map(promised).sum();
+        self.granted_since = 0;
         let spare = self.left().saturating_sub(self.budget.reserve);
-        self.unmeasured_max = left.map_or(u64::MAX, |_| self.unmeasured + spare / 2);
         self.measure_at = now + MemoryBudget::measure_again_after(spare);
     }
 
+    /// Returns the bytes that are left. Without a measurement, it assumes that the relay itself
+    /// takes a quarter of the limit.
     fn left(&self) -> u64 {
-        self.left_with(0)
-    }
-
-    /// Returns the bytes that are left if calls lend these. Without a measurement, it assumes that
-    /// the relay itself takes a quarter of the limit.
-    fn left_with(&self, lent: u64) -> u64 {
         match self.measured_left {
-            Some(left) => (left + lent).saturating_sub(self.unmeasured),
-            None => (self.budget.limit / 4 * 3 + lent).saturating_sub(self.held),
+            Some(left) => left.saturating_sub(self.granted_since),
+            None => (self.budget.limit / 4 * 3).saturating_sub(self.held),
         }
     }
 
@@ -343,11 +334,7 @@ impl Ledger {
             _ => bytes,
         };
         let beyond_budget = (self.held + bytes).saturating_sub(calls);
-        let lent = match rank {
-            Rank::Oldest => self.waiting.range(id + 1..).map(|(_, waiter)| waiter.lends).sum(),
-            _ => 0,
-        };
-        let beyond_left = (new_bytes + floor).saturating_sub(self.left_with(lent));
+        let beyond_left = (new_bytes + floor).saturating_sub(self.left());
         if rank == Rank::Ordinary { beyond_left.max(beyond_budget) } else { beyond_left }
     }
 
@@ -389,9 +376,9 @@ impl Ledger {
         call.upload_left -= for_copy;
         call.held += request.bytes + for_copy;
         self.held += request.bytes + for_copy;
-        self.unmeasured += for_copy;
+        self.granted_since += for_copy;
         if request.purpose != Purpose::Start {
-            self.unmeasured += request.bytes;
+            self.granted_since += request.bytes;
         }
         if matches!(request.purpose, Purpose::Growth | Purpose::Body) {
             call.unwritten = Some((request.bytes, now));

@@ -206,12 +206,12 @@ fn calls_make_room_one_at_a_time_and_those_with_effects_only_if_all_wait() {
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
     assert_eq!(relay.grow(without, 50), Decision::Wait);
 
-    assert_eq!(relay.grow(oldest, 126), Decision::Wait);
-    assert_eq!(relay.grow(oldest, 126), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 110), Decision::Wait);
+    assert_eq!(relay.grow(oldest, 110), Decision::Wait);
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
     assert_eq!(relay.grow(without, 50), MADE_ROOM);
     relay.close(without);
-    assert_eq!(relay.grow(oldest, 126), Decision::Granted);
+    assert_eq!(relay.grow(oldest, 110), Decision::Granted);
 
     assert_eq!(relay.grow(oldest, 35), Decision::Wait);
     assert_eq!(relay.grow_with(with_effects, 50, true), Decision::Wait);
@@ -268,22 +268,6 @@ fn bodies_that_the_oldest_call_has_dropped_do_not_cost_the_next_its_share() {
     relay.close(oldest);
 
     assert_eq!(relay.grow_with(next, 60, true), Decision::Granted);
-}
-
-#[test]
-fn the_oldest_call_may_use_the_room_for_bodies_that_waiting_guests_cannot_send() {
-    let most_granted_beside = |purpose| {
-        let mut relay = Relay::new(256);
-        let [oldest, waiting] = [relay.open(UPLOADS), relay.open(UPLOADS)];
-        assert_eq!(relay.grow_with(waiting, 20, true), Decision::Granted);
-        assert_eq!(relay.ask(waiting, purpose, 100 * MIB, true), Decision::Wait);
-        (0..).take_while(|_| relay.grow(oldest, 1) == Decision::Granted).count() as u64 * MIB
-    };
-
-    assert_eq!(
-        most_granted_beside(Purpose::Growth),
-        most_granted_beside(Purpose::Body) + UPLOAD_MAX
-    );
 }
 
 #[test]

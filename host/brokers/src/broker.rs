@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use metrics::{Counter, Histogram};
+use outboxd_base::queue_time::QueueTime;
 use outboxd_base::redact;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -19,6 +20,7 @@ use super::message::Outgoing;
 use super::options::{BrokerOptions, Protocol};
 use super::redis_write::RedisWrite;
 use super::route::Route;
+use super::runs::Waves;
 use super::supervisor::supervise;
 
 /// One broker of a relay.
@@ -112,25 +114,22 @@ impl Broker {
         self.record_result(sent, started.elapsed())
     }
 
-    /// Sends many messages without waiting in between. Returns a result for each, in their order.
+    /// Sends many messages, and waits in between only within a [run](Outgoing::run). Returns a result
+    /// for each, in their order.
     pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let started = Instant::now();
-        let mut results: Vec<_> =
-            messages.iter().map(|message| self.check_message(message)).collect();
-        // Send only the messages that passed the check, and replace their results with the
-        // broker's.
-        let (admitted_results, admitted): (Vec<_>, Vec<_>) = results
-            .iter_mut()
-            .zip(messages.iter().copied())
-            .filter(|(result, _)| result.is_ok())
-            .unzip();
+        let can_pipeline = self.options().protocol == Protocol::Kafka;
+        let mut waves = Waves::new(messages, |message| self.check_message(message), can_pipeline);
         self.connect();
-        let sent = self.link.send_all(&admitted).await;
-        for (result, sent) in admitted_results.into_iter().zip(sent) {
-            *result = sent;
+        // The later waves wait behind earlier messages, so they extend the call's deadline.
+        let mut queue_time = QueueTime::default();
+        while let wave @ [first, ..] = &waves.next()[..] {
+            let wave = Vec::from_iter(wave.iter().map(|position| messages[*position]));
+            waves.record(queue_time.count(self.link.send_all(&wave)).await);
+            queue_time = messages[*first].queue_time();
         }
         let took = started.elapsed();
-        results.into_iter().map(|sent| self.record_result(sent, took)).collect()
+        waves.into_results().into_iter().map(|sent| self.record_result(sent, took)).collect()
     }
 
     /// Counts the result of a send and returns it. An error gets the broker's name as a prefix.
@@ -139,6 +138,9 @@ impl Broker {
         sent: Result<(), BrokerError>,
         took: Duration,
     ) -> Result<(), BrokerError> {
+        if sent == Err(BrokerError::Skipped) {
+            return sent;
+        }
         if let Err(error) = sent {
             sends_counter(&self.name, error.kind()).increment(1);
             self.failed.fetch_add(1, Ordering::Relaxed);

@@ -26,6 +26,10 @@ pub enum BrokerError {
     /// Like `Throttled`, in response to a login.
     #[error("{0}")]
     LoginDeferred(String),
+    /// The message was not sent, because an earlier one of its run failed. That says nothing about
+    /// the broker.
+    #[error("an earlier message of its key has failed")]
+    Skipped,
     /// The message may or may not have been stored.
     #[error("{0}")]
     Unknown(String),
@@ -40,7 +44,9 @@ impl BrokerError {
         match self {
             Self::Denied(_) | Self::LoginRejected(_) => "denied",
             Self::Refused(_) => "refused",
-            Self::Unavailable(_) | Self::Throttled(_) | Self::LoginDeferred(_) => "unavailable",
+            Self::Unavailable(_) | Self::Throttled(_) | Self::LoginDeferred(_) | Self::Skipped => {
+                "unavailable"
+            }
             Self::Unknown(_) | Self::Busy(_) => "unknown",
         }
     }
@@ -86,15 +92,17 @@ impl BrokerError {
     }
 
     pub(crate) fn reworded(mut self, reword: impl FnOnce(&str) -> String) -> BrokerError {
-        let (Self::Denied(why)
+        if let Self::Denied(why)
         | Self::LoginRejected(why)
         | Self::Refused(why)
         | Self::Unavailable(why)
         | Self::Throttled(why)
         | Self::LoginDeferred(why)
         | Self::Unknown(why)
-        | Self::Busy(why)) = &mut self;
-        *why = reword(why);
+        | Self::Busy(why) = &mut self
+        {
+            *why = reword(why);
+        }
         self
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! A send passes through these layers:
 //!
-//! 1. A [`Broker`] (`broker.rs`) checks the message and counts the result.
+//! 1. A [`Broker`] (`broker.rs`) checks the message and counts the result. It sends a batch in
+//!    waves (`runs.rs`).
 //! 2. Its *link* (`link.rs`) provides the current connection. If that was dead, it sends again on
 //!    the next one.
 //! 3. A *session* (`session.rs`) wraps one connection, and applies the time limit.
@@ -44,6 +45,7 @@ pub mod redis_write;
 mod rejections;
 mod renewal;
 mod route;
+mod runs;
 mod session;
 mod supervisor;
 #[path = "../../../plugins/libraries/placeholders/src/surrogates.rs"]
@@ -66,6 +68,7 @@ pub use options::{
     Server, SmtpOptions,
 };
 pub use route::{Guard, Route};
+pub use runs::StoppedRuns;
 pub use tls::{Tls, TlsFiles};
 pub use token::{Token, TokenSource};
 

@@ -35,6 +35,9 @@ pub struct Outgoing {
     /// `None` is a tombstone on Kafka, and an empty body on other brokers.
     pub body: Option<Bytes>,
     pub dedup: Dedup,
+    /// Identifies its run among the messages that are sent together. A run's messages are stored in
+    /// order, and none is sent after one has failed.
+    pub run: Option<usize>,
     /// Whether the body is a list of commands for Redis.
     pub is_commands: bool,
     pub feedback: Option<Arc<Feedback>>,

@@ -8,12 +8,13 @@
 //! `name` is the name of a [`BrokerTarget`]. A *destination* is where a message goes at
 //! that broker, such as a Kafka topic, or an email's sender.
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use outboxd_base::plugins::pacing::RequestId;
 use outboxd_brokers::redis_write::RedisWrite;
-use outboxd_brokers::{Broker, BrokerError, Dedup, Feedback, Outgoing, Protocol};
+use outboxd_brokers::{Broker, BrokerError, Dedup, Feedback, Outgoing, Protocol, StoppedRuns};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
@@ -172,8 +173,14 @@ impl CallEgress {
         if let Err(error) = self.charge_broker_request(name) {
             return vec![Err(error); messages.len()];
         }
-        let mut results =
-            Vec::from_iter(messages.iter_mut().map(|message| self.admit_send(name, message)));
+        if self.gateway.policy.batches_have_runs {
+            self.assign_runs(&mut messages);
+        }
+        let mut stopped = StoppedRuns::default();
+        let mut results = Vec::from_iter(messages.iter_mut().map(|message| {
+            let admitted = stopped.check(message).and_then(|()| self.admit_send(name, message));
+            stopped.note(message, admitted)
+        }));
         // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's
         // result.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
@@ -187,6 +194,20 @@ impl CallEgress {
         results
     }
 
+    /// Puts the messages of each key into one run. A message has the key of the outbox message
+    /// whose ID it has. If the handler made the ID up, its own key counts.
+    fn assign_runs(&self, messages: &mut [Outgoing]) {
+        let claims = self.batch.get().into_iter().flat_map(|claims| claims.iter());
+        let keys: HashMap<_, _> =
+            claims.map(|it| (it.message.shown_id().0, it.message.key.as_deref())).collect();
+        let mut runs = HashMap::new();
+        for (position, Outgoing { id, key, run, .. }) in messages.iter_mut().enumerate() {
+            let outbox_key = id.parse().ok().and_then(|id| keys.get(&id).copied());
+            let key = outbox_key.unwrap_or(key.as_deref());
+            *run = key.map(|key| *runs.entry(key).or_insert(position));
+        }
+    }
+
     /// Sends messages that were already admitted. Unlike a single send, this doesn't save an error
     /// for the call's outcome, because it would then be shown for unrelated messages too.
     async fn send_admitted(
@@ -196,8 +217,13 @@ impl CallEgress {
     ) -> Vec<Result<(), BrokerError>> {
         if self.is_mocked_broker(name) {
             let mut sent = vec![];
+            let mut stopped = StoppedRuns::default();
             for message in messages {
-                sent.push(self.send_and_record(name, message).await);
+                let result = match stopped.check(message) {
+                    Ok(()) => self.send_and_record(name, message).await,
+                    skipped => skipped,
+                };
+                sent.push(stopped.note(message, result));
             }
             return sent;
         }
@@ -383,6 +409,7 @@ fn recipients_of(emails: &[&Outgoing]) -> String {
 fn pacing_reply(sent: &[Result<(), BrokerError>], is_one_per_message: bool) -> Reply {
     let replies = || {
         sent.iter()
+            .filter(|result| **result != Err(BrokerError::Skipped))
             .map(|result| result.as_ref().map_or_else(BrokerError::reply, |()| Reply::Accepted))
     };
     match replies().next() {

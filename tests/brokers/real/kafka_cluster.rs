@@ -12,7 +12,8 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{auth, chaos};
+use super::connections::brokers;
+use super::{auth, chaos, runs};
 use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::kafka::{Kafka, remove_at_exit, start_together};
 use crate::servers::programs::PASSWORD;
@@ -91,6 +92,35 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
         bodies.dedup();
         assert_eq!(bodies, numbered(0..3 * EVENTS_PER_ROUND));
     }
+}
+
+#[tokio::test]
+#[ignore = "tests/long kafka runs it"]
+async fn no_record_of_a_run_overtakes_another_when_leaders_change() {
+    let cluster = Cluster::lock();
+    let topic = cluster
+        .broker(1)
+        .topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
+    // This keeps the number of records small, and has several batches in flight.
+    let mut route = route(&cluster.peer.url());
+    route.options.kafka.properties.insert("linger.ms".into(), "20".into());
+    route.options.kafka.properties.insert("batch.size".into(), "5000".into());
+    let servers = cluster.brokers.clone();
+    let killed_topic = topic.clone();
+    let kills = tokio::task::spawn_blocking(move || {
+        for broker in servers {
+            // By then, runs no longer go in waves.
+            std::thread::sleep(Duration::from_secs(7));
+            broker.server.kill();
+            broker.start();
+            for number in 0..3 {
+                broker.wait_for_partition(&killed_topic, number, |it| it.in_sync == 3);
+            }
+        }
+    });
+
+    let kills = async { kills.await.unwrap() };
+    runs::send_without_a_gap(&cluster.peer, &brokers(&route), &topic, kills).await;
 }
 
 /// librdkafka ignores a leader whose epoch is lower than the one that it knows.

@@ -24,6 +24,7 @@ mod outbound_proxy;
 mod rabbitmq;
 mod redis;
 mod redis_writes;
+mod runs;
 mod smtp;
 mod tokens;
 
@@ -41,6 +42,7 @@ macro_rules! common_broker_tests {
             common::a_private_address_is_not_dialled_unless_it_is_allowed,
             batches::each_message_of_a_batch_gets_its_own_result,
             batches::a_batch_whose_confirmations_are_lost_is_sent_again,
+            runs::a_run_is_stored_in_order_and_ends_at_a_refused_message,
             connections::a_closed_or_silent_connection_fails_no_send,
             connections::an_old_connection_is_replaced_without_a_failed_send,
             cloudevents::a_cloudevent_arrives_as_the_binding_says,

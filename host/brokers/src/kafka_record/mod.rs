@@ -36,6 +36,15 @@ struct Converter<'a> {
 }
 
 impl Record<'_> {
+    /// Whether both records certainly go to the same partition.
+    #[cfg(feature = "kafka")]
+    pub(crate) fn shares_partition(&self, other: &Record<'_>) -> bool {
+        let has_same_key = self.key.is_some() && self.key == other.key;
+        self.message.destination == other.message.destination
+            && self.partition == other.partition
+            && (self.partition.is_some() || has_same_key)
+    }
+
     pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, BrokerError> {
         let mut record =
             Record { message, key: None, value: None, partition: None, timestamp_ms: None };

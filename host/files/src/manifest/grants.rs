@@ -174,6 +174,7 @@ impl Grants {
             credentials,
             tcp,
             brokers,
+            batches_have_runs: false,
             manifest: self.manifest.clone(),
         }
     }

@@ -125,6 +125,7 @@ fn to_wit(error: BrokerError) -> wit::SendError {
         BrokerError::Unavailable(why)
         | BrokerError::Throttled(why)
         | BrokerError::LoginDeferred(why) => wit::SendError::Unavailable(why),
+        BrokerError::Skipped => wit::SendError::Unavailable(error.to_string()),
         BrokerError::Unknown(why) | BrokerError::Busy(why) => wit::SendError::Unknown(why),
     }
 }

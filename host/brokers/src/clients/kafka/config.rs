@@ -7,6 +7,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use secrecy::ExposeSecret as _;
 
 use super::tokens::Tokens;
+use super::window::SharedThrottle;
 use crate::error::BrokerError;
 use crate::route::Route;
 
@@ -19,12 +20,14 @@ pub(super) struct Config {
     pub(super) properties: ClientConfig,
     /// Keeps an OAuth token fresh. It is set if the broker logs in with a named credential.
     pub(super) tokens: Option<Arc<Tokens>>,
+    /// A quota applies to all producers together, so they share this.
+    pub(super) throttle: Arc<SharedThrottle>,
 }
 
 impl Config {
     pub(super) async fn of(route: &Route) -> Result<Config, BrokerError> {
         let tokens = Tokens::start(route).await?;
-        Ok(Config { properties: properties(route)?, tokens })
+        Ok(Config { properties: properties(route)?, tokens, throttle: Arc::default() })
     }
 
     pub(super) fn with(&self, name: &str, value: &str) -> Config {

@@ -7,7 +7,8 @@
 //!
 //! A send first waits for room among the unacknowledged bytes (`window.rs`). It then passes its
 //! partition's circuit breaker (`partitions.rs`), and goes to librdkafka (`producer.rs`). If its
-//! topic is missing, `topics.rs` asks the cluster to create it.
+//! topic is missing, `topics.rs` asks the cluster to create it. The long runs of a key take a
+//! faster path (`pipeline.rs`).
 //!
 //! librdkafka adds C code and a second TLS library to the binary, but the pure Rust clients are
 //! immature or produce duplicates.
@@ -15,6 +16,7 @@
 mod config;
 mod errors;
 mod partitions;
+mod pipeline;
 mod producer;
 mod statistics;
 mod tokens;
@@ -35,9 +37,10 @@ use tokio::time::Instant;
 
 use self::config::Config;
 use self::partitions::{Partitions, Plan, Replicas};
+use self::pipeline::Pipeline;
 use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
-use self::window::{Throttle, Window, Windows};
+use self::window::{Window, Windows};
 use crate::connection::{Connection, LATE_WRITE_MAX, Pending};
 use crate::error::BrokerError;
 use crate::kafka_record::Record;
@@ -57,6 +60,7 @@ pub(super) struct Kafka {
     /// A second producer that sends each record in a batch of its own, to find out which record of
     /// a batch Kafka refuses. It is created on first use.
     unbatched: OnceCell<Producer>,
+    pipeline: Pipeline,
     topic_requests: TopicRequests,
     /// The last topic that accepted a message. Checks request only its metadata, because the list
     /// of all topics is long in a large cluster.
@@ -75,6 +79,7 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, BrokerError> {
     let kafka = Kafka {
         route: route.clone(),
         batching: Producer::new(&config)?,
+        pipeline: Pipeline::new(&config, route.response_limit() / 2),
         config,
         unbatched: OnceCell::new(),
         topic_requests: TopicRequests::default(),
@@ -169,10 +174,6 @@ impl Kafka {
         self.config.tokens.as_ref().map_or(Ok(()), |tokens| tokens.current().map(drop))
     }
 
-    fn is_throttled(&self) -> bool {
-        self.batching.throttle().is_some_and(Throttle::is_recent)
-    }
-
     fn record_failure(&self) {
         self.failing_since.lock().get_or_insert_with(Instant::now);
     }
@@ -183,10 +184,10 @@ impl Kafka {
         // Wait for room for at most half of the timeout, which leaves the rest for the send.
         let wait_max = self.route.options.timeout / 2;
 
-        let room = window.acquire(bytes, wait_max, || self.batching.throttle());
+        let room = window.acquire(bytes, wait_max, || self.config.throttle.latest());
         let Some(window_permit) = message.queue_time().count(room).await else {
             let mut why = String::from("Kafka has not acknowledged the earlier records yet");
-            if self.is_throttled() {
+            if self.config.throttle.is_recent() {
                 why += "; check this client's quota";
             }
             // Mark the error as throttling, so that the relay slows down.
@@ -206,13 +207,27 @@ impl Kafka {
         }
         sent?;
         drop(window_permit);
-        window.record_acknowledged(bytes, sent_at.elapsed(), self.batching.throttle());
+        window.record_acknowledged(bytes, sent_at.elapsed(), self.config.throttle.latest());
         *self.failing_since.lock() = None;
         let mut known = self.known_topic.lock();
         if known.as_ref() != Some(&message.destination) {
             *known = Some(message.destination.clone());
         }
         Ok(())
+    }
+
+    /// Sends one message, or several of one run.
+    async fn send_run(&self, window: &Window, run: &mut [Pending<'_>]) {
+        if let [alone] = run {
+            alone.result = Some(self.send_through(window, alone.message).await);
+            return;
+        }
+        let records = Vec::from_iter(run.iter().map_while(|it| Record::of(it.message).ok()));
+        let acknowledged = self.pipeline.send(window, &records).await;
+        for (position, pending) in run.iter_mut().enumerate() {
+            let is_stored = position < acknowledged;
+            pending.result = Some(if is_stored { Ok(()) } else { Err(BrokerError::Skipped) });
+        }
     }
 
     /// Sends a record through its partition's circuit breaker, and creates its topic if that is
@@ -287,20 +302,22 @@ impl Connection for Kafka {
     async fn send_all(&self, batch: &mut [Pending<'_>]) {
         let statistics = self.batching.statistics();
         let mut windows = HashMap::new();
-        let sends = batch.iter_mut().map(|pending| {
-            let message = pending.message;
+        let sends = FuturesUnordered::new();
+        let share_run = |a: &Outgoing, b: &Outgoing| a.run.is_some() && a.run == b.run;
+        for run in batch.chunk_by_mut(|a, b| share_run(a.message, b.message)) {
+            let topic = &run[0].message.destination;
             let window: &Arc<Window> = windows
-                .entry(&message.destination)
-                .or_insert_with(|| self.windows.of(statistics.brokers_of(&message.destination)));
+                .entry(topic)
+                .or_insert_with(|| self.windows.of(statistics.brokers_of(topic)));
             let window = window.clone();
-            async move { pending.result = Some(self.send_through(&window, message).await) }
-        });
-        FuturesUnordered::from_iter(sends).count().await;
+            sends.push(async move { self.send_run(&window, run).await });
+        }
+        sends.count().await;
     }
 
     async fn check(&self) -> Result<(), BrokerError> {
         // A check would wait behind the throttled requests, which already show that Kafka responds.
-        if self.is_throttled() {
+        if self.config.throttle.is_recent() {
             return Ok(());
         }
         // Time out before the caller does, so that the error can name the reason.

@@ -12,6 +12,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, Message as _, OwnedHeaders};
 use rdkafka::metadata::Metadata;
+use rdkafka::producer::future_producer::OwnedDeliveryResult;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use rdkafka::{ClientContext, Offset};
 use tokio::sync::{oneshot, watch};
@@ -21,7 +22,7 @@ use super::config::Config;
 use super::errors::{NO_RESPONSE, connection_error, describe_code, is_no_response, logged_error};
 use super::statistics::Statistics;
 use super::tokens::Tokens;
-use super::window::Throttle;
+use super::window::SharedThrottle;
 use crate::error::BrokerError;
 use crate::kafka_record::Record;
 use crate::options::Protocol;
@@ -63,8 +64,6 @@ struct ClientStatus {
     all_down: bool,
     /// The last time that a request or a handshake got no response.
     silent_at: Option<Instant>,
-
-    throttle: Option<Throttle>,
     statistics: Arc<Statistics>,
 }
 
@@ -80,7 +79,11 @@ impl ClientStatus {
 impl Producer {
     pub(super) fn new(config: &Config) -> Result<Producer, BrokerError> {
         let status = watch::Sender::default();
-        let callbacks = Callbacks { status: status.clone(), tokens: config.tokens.clone() };
+        let callbacks = Callbacks {
+            status: status.clone(),
+            tokens: config.tokens.clone(),
+            throttle: config.throttle.clone(),
+        };
         let client =
             config.properties.create_with_context(callbacks).map_err(|error| match error {
                 // The whole error would quote the value, which may be a password.
@@ -110,6 +113,16 @@ impl Producer {
         record: &Record<'_>,
         partition: Option<i32>,
     ) -> Result<i32, Failure> {
+        self.enqueue(record, partition)?.await
+    }
+
+    /// Puts a record behind the earlier ones in the client's queue. The future is that of
+    /// [`Producer::send`].
+    pub(super) fn enqueue(
+        &self,
+        record: &Record<'_>,
+        partition: Option<i32>,
+    ) -> Result<impl Future<Output = Result<i32, Failure>> + use<'_>, Failure> {
         let message = record.message;
         // Kafka refuses a whole batch for one timestamp, so a refusal must be checked alone. A
         // record without its own timestamp that fails alone shows that the relay's clock is wrong.
@@ -126,8 +139,21 @@ impl Producer {
             timestamp: record.timestamp_ms,
             headers: Some(headers),
         };
-        let wait_if_queue_is_full = Duration::ZERO;
-        match self.client().send(kafka_record, wait_if_queue_is_full).await {
+        let delivery = self.client().send_result(kafka_record).map_err(|(error, failed)| {
+            self.classify_error(&error, failed.partition.unwrap_or(-1))
+        })?;
+        Ok(async move {
+            let closed = |_| Failure::Other(BrokerError::Unknown("the client was closed".into()));
+            self.interpret(delivery.await.map_err(closed)?, may_have_bad_timestamp)
+        })
+    }
+
+    fn interpret(
+        &self,
+        delivery: OwnedDeliveryResult,
+        may_have_bad_timestamp: bool,
+    ) -> Result<i32, Failure> {
+        match delivery {
             // A success without an offset is only a guess. If batch 1 fails and batch 2 succeeds,
             // librdkafka reports both as stored, since Kafka normally accepts no gap in their
             // sequence numbers. But a partition that does not know the producer yet accepts one.
@@ -156,10 +182,6 @@ impl Producer {
     /// Whether a request or a handshake has gone without a response since `instant`.
     pub(super) fn fell_silent_after(&self, instant: Instant) -> bool {
         self.status.borrow().silent_at.is_some_and(|at| at > instant)
-    }
-
-    pub(super) fn throttle(&self) -> Option<Throttle> {
-        self.status.borrow().throttle
     }
 
     /// Returns the client's latest statistics.
@@ -297,6 +319,7 @@ impl Drop for Producer {
 struct Callbacks {
     status: watch::Sender<ClientStatus>,
     tokens: Option<Arc<Tokens>>,
+    throttle: Arc<SharedThrottle>,
 }
 
 impl ClientContext for Callbacks {
@@ -322,13 +345,10 @@ impl ClientContext for Callbacks {
 
     fn stats_raw(&self, json: &[u8]) {
         let Ok(statistics) = serde_json::from_slice::<Statistics>(json) else { return };
-
-        self.status.send_modify(|status| {
-            if let Some(time) = statistics.throttle_time() {
-                status.throttle = Some(Throttle::after(status.throttle, time));
-            }
-            status.statistics = statistics.into();
-        });
+        if let Some(time) = statistics.throttle_time() {
+            self.throttle.note(time);
+        }
+        self.status.send_modify(|status| status.statistics = statistics.into());
     }
 
     fn error(&self, error: KafkaError, reason: &str) {

@@ -62,15 +62,14 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Notes a throttle time that Kafka has just reported.
-    pub(super) fn after(earlier: Option<Throttle>, time: Duration) -> Throttle {
+    fn after(earlier: Option<Throttle>, time: Duration) -> Throttle {
         let at = Instant::now();
         let long_at =
             if time >= LONG_THROTTLE_TIME { Some(at) } else { earlier.and_then(|it| it.long_at) };
         Throttle { at, long_at }
     }
 
-    pub(super) fn is_recent(self) -> bool {
+    fn is_recent(self) -> bool {
         self.at.elapsed() < THROTTLE_LIFETIME
     }
 
@@ -78,6 +77,25 @@ impl Throttle {
     /// until the excess has left its quota period, that time can jump from nothing to a second.
     fn delays_requests(self) -> bool {
         self.long_at.is_some_and(|at| at.elapsed() < THROTTLE_LIFETIME)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct SharedThrottle(Mutex<Option<Throttle>>);
+
+impl SharedThrottle {
+    /// Notes a throttle time that Kafka has just reported.
+    pub(super) fn note(&self, time: Duration) {
+        let mut throttle = self.0.lock();
+        *throttle = Some(Throttle::after(*throttle, time));
+    }
+
+    pub(super) fn latest(&self) -> Option<Throttle> {
+        *self.0.lock()
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.latest().is_some_and(Throttle::is_recent)
     }
 }
 

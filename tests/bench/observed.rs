@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement, Transition};
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::sync::watch;
 
@@ -102,7 +100,7 @@ impl DeliveryStore for ObservedStore {
             let mut times = self.stats.times();
             times.claims.push(asked.elapsed().as_secs_f64());
             drop(times);
-            self.stats.counts.send_modify(|counts| counts.claimed += claimed.claims.len() as u64);
+            self.stats.counts.send_modify(|counts| counts.claimed += claimed.all().count() as u64);
         }
         Ok(claimed)
     }
@@ -115,18 +113,10 @@ impl DeliveryStore for ObservedStore {
         self.inner.renew(held, lease).await
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        self.inner.release_successors(successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
-        let settled = self.inner.settle(settlements, successors).await?;
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        let settled = self.inner.settle(settlements).await?;
         let now = Instant::now();
-        let delivered = settlements.iter().zip(&settled.statuses).filter(|(settlement, status)| {
+        let delivered = settlements.iter().zip(&settled).filter(|(settlement, status)| {
             settlement.transition == Transition::Delivered && **status == LeaseStatus::Held
         });
         let delivered: Vec<_> = delivered.map(|(settlement, _)| (settlement.id, now)).collect();
@@ -134,7 +124,6 @@ impl DeliveryStore for ObservedStore {
         self.stats.times().delivered.extend(delivered);
         self.stats.counts.send_modify(|counts| {
             counts.delivered += count;
-            counts.claimed += settled.successors.len() as u64;
         });
         Ok(settled)
     }

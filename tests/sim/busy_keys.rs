@@ -1,5 +1,5 @@
-//! Ordered keys with a backlog. The statement that settles a key's message also claims its next
-//! one, the *successor*. Each statement takes 2 ms.
+//! Ordered keys with a backlog. A claim takes a run of each key, whose results are saved one by
+//! one. Each statement takes 2 ms.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -28,6 +28,8 @@ struct Plugin {
     concurrency: usize,
     rate: Option<Rate>,
     call: Duration,
+    /// The numbers of the calls that take two seconds instead.
+    slow_calls: std::ops::Range<usize>,
     /// The key, the ID and the start of each call.
     calls: Arc<Mutex<Vec<(String, MessageId, Instant)>>>,
 }
@@ -54,7 +56,8 @@ impl Handler for Plugin {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let key = claim.message.key.clone().expect("a key");
         self.calls.lock().unwrap().push((key, claim.message.id, Instant::now()));
-        sleep(self.call).await;
+        let is_slow = self.slow_calls.contains(&self.calls.lock().unwrap().len());
+        sleep(if is_slow { 2000 * MS } else { self.call }).await;
         CallResult::new(Outcome::Success)
     }
 
@@ -73,7 +76,13 @@ impl Outbox {
     fn with_backlog(keys: usize, per_key: usize) -> Outbox {
         let database = Arc::new(Database::default());
         database.latency_ms.store(1, Relaxed);
-        let plugin = Plugin { concurrency: 16, rate: None, call: MS, calls: Arc::default() };
+        let plugin = Plugin {
+            concurrency: 16,
+            rate: None,
+            call: MS,
+            slow_calls: 0..0,
+            calls: Arc::default(),
+        };
         let mut outbox = Outbox { database, plugin, published: HashMap::new() };
         (0..keys * per_key).for_each(|n| outbox.publish(&(n % keys).to_string()));
         outbox
@@ -123,11 +132,11 @@ async fn a_busy_key_takes_about_one_statement_per_message() {
     for (keys, relays, call, statements_max) in
         [(1, 1, MS, 1.1), (10, 1, MS, 0.15), (1, 3, MS, 1.2), (1, 1, 30 * MS, 1.6)]
     {
-        let mut outbox = Outbox::with_backlog(keys, 200);
+        let mut outbox = Outbox::with_backlog(keys, 1000);
         outbox.plugin.call = call;
         (0..relays).for_each(|_| outbox.start_relay());
 
-        outbox.assert_each_arrives_once_in_order(200 * (call + 4 * MS)).await;
+        outbox.assert_each_arrives_once_in_order(1000 * (call + 4 * MS)).await;
 
         let per_message = outbox.database.statements.load(Relaxed) as f64 / outbox.calls() as f64;
         println!(
@@ -173,12 +182,12 @@ async fn a_rate_limit_holds_for_a_busy_key() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_response_does_not_stall_the_key_until_the_lease_expires() {
     let outbox = Outbox::with_backlog(1, 20);
-    outbox.database.loses_successors.store(true, Relaxed);
+    outbox.database.loses_response_in_run.store(true, Relaxed);
     outbox.start_relay();
 
     outbox.assert_each_arrives_once_in_order(RelayOptions::default().lease / 10).await;
 
-    assert!(!outbox.database.loses_successors.load(Relaxed), "no response was lost");
+    assert!(!outbox.database.loses_response_in_run.load(Relaxed), "no response was lost");
 }
 
 #[tokio::test(start_paused = true)]
@@ -210,4 +219,16 @@ async fn run_once_delivers_the_whole_backlog_of_a_busy_key() {
 
     outbox.assert_each_arrives_once_in_order(Duration::ZERO).await;
     assert!(started.elapsed() < 100 * 6 * MS, "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_followers_of_a_slow_call_are_released_once_and_use_no_attempt() {
+    let mut outbox = Outbox::with_backlog(1, 60);
+    outbox.plugin.slow_calls = 5..8;
+    outbox.start_relay();
+
+    outbox.assert_each_arrives_once_in_order(20_000 * MS).await;
+
+    let released = outbox.database.released.load(Relaxed);
+    assert!((1..50).contains(&released), "{released} releases");
 }

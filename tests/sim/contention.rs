@@ -19,9 +19,7 @@ use outboxd_core::{
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_relay::delivery::Concurrency;
 use outboxd_relay::delivery::RelayOptions;
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, OutboxAdmin, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -124,17 +122,9 @@ impl DeliveryStore for ObservedStore {
         self.store.renew(held, lease).await
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        self.store.release_successors(successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.fail_if_locked(settlements.iter().map(|settlement| settlement.id)).await?;
-        self.store.settle(settlements, successors).await
+        self.store.settle(settlements).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {

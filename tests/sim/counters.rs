@@ -71,9 +71,9 @@ counters! {
     redriven,
     /// Claims in an ordered topic, of a message that was not the first of its key.
     in_order,
-    /// Messages that a settle claimed, and those that were released because its response was lost.
-    successors,
-    successors_released,
+    /// Followers that were claimed, and those that were released because their run ended.
+    followers,
+    followers_dropped,
     /// Dead letters that blocked their key until an operator skipped them.
     skipped,
     /// Pauses of keys, by their cause.

@@ -8,9 +8,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use outboxd_fakes::{MemoryMessage, MemoryStore};
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, Member, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::sleep;
 
@@ -45,8 +43,8 @@ pub struct Database {
     pub settles_hang: AtomicBool,
     /// Makes a settle hang only if it publishes messages.
     pub publishing_hangs: AtomicBool,
-    /// Loses the response of the next settle that claims a message.
-    pub loses_successors: AtomicBool,
+    /// Loses the response of the next settle that a follower waits for.
+    pub loses_response_in_run: AtomicBool,
     /// Returns the error with which a statement fails, given the messages whose rows it writes.
     pub failure: Mutex<Option<Failure>>,
     pub statements: AtomicU64,
@@ -110,15 +108,7 @@ impl DeliveryStore for Database {
         self.store.renew(held, lease).await
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        self.store.release_successors(successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         let publishes = settlements.iter().any(|settlement| !settlement.published().is_empty());
         let hangs = if publishes && self.publishing_hangs.load(Relaxed) {
             &self.publishing_hangs
@@ -127,8 +117,9 @@ impl DeliveryStore for Database {
         };
         self.statement(Some(hangs)).await?;
         self.check(Write::Results, settlements.iter().map(|result| result.id).collect()).await?;
-        let settled = self.store.settle(settlements, successors).await?;
-        match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
+        let settled = self.store.settle(settlements).await?;
+        let is_in_run = settlements.iter().any(|result| result.follower().is_some());
+        match is_in_run && self.loses_response_in_run.swap(false, Relaxed) {
             true => Err(OutboxError::unavailable("the connection was lost")),
             false => Ok(settled),
         }

@@ -13,9 +13,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use outboxd_fakes::MemoryStore;
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::{Instant, sleep};
 
@@ -221,30 +219,18 @@ impl FaultyStore {
     async fn write(
         &self,
         settlements: &[Settlement],
-        statement: WriteStatement<'_>,
-    ) -> Result<Settled, OutboxError> {
+        statement: WriteStatement,
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let response = self.send(StatementKind::Write).await.inspect_err(|_| {
             self.ledger.count(|counters| counters.requests_lost += 1);
         })?;
         let settled = match statement {
-            WriteStatement::Settle(successors) => {
-                self.inner.settle(settlements, successors).await?
-            }
-            WriteStatement::Release => self.inner.release(settlements).await?.into(),
+            WriteStatement::Settle => self.inner.settle(settlements).await?,
+            WriteStatement::Release => self.inner.release(settlements).await?,
         };
-        for (settlement, status) in settlements.iter().zip(&settled.statuses) {
+        for (settlement, status) in settlements.iter().zip(&settled) {
             let wait = settlement.wait;
             self.ledger.settled(settlement, wait, *status);
-        }
-        if let WriteStatement::Settle(Some(successors)) = statement {
-            let claims = Vec::from_iter(settled.successors.iter().map(|(claim, _)| claim.clone()));
-            self.ledger.claimed(
-                &claims,
-                successors.lease,
-                &self.link,
-                response == Response::Arrives,
-            );
-            self.ledger.successors_claimed(successors.lease_id, &claims);
         }
         if response == Response::Lost {
             self.ledger.count(|counters| counters.responses_lost += 1);
@@ -253,8 +239,8 @@ impl FaultyStore {
     }
 }
 
-enum WriteStatement<'a> {
-    Settle(Option<&'a Successors>),
+enum WriteStatement {
+    Settle,
     Release,
 }
 
@@ -344,29 +330,24 @@ impl DeliveryStore for FaultyStore {
         }
         let ahead = claims.len() > lanes.len() * CONCURRENCY;
         self.ledger.count(|counters| counters.prefetches += u64::from(ahead));
-        self.ledger.claimed(claims, terms.lease, &self.link, response == Response::Arrives);
+        let is_known = response == Response::Arrives;
+        self.ledger.claimed(claims, terms.lease, &self.link, is_known);
+        for (first, followers) in &claimed.followers {
+            let followers = Vec::from_iter(followers.iter().map(|(claim, _)| claim.clone()));
+            self.ledger.followers_claimed(*first, &followers);
+            self.ledger.claimed(&followers, terms.lease, &self.link, is_known);
+        }
         let claimed = self.respond(response, claimed).await;
         self.link.in_claim.store(false, Ordering::Relaxed);
         claimed
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        let response = self.send(StatementKind::Write).await?;
-        let released = self.inner.release_successors(successors).await?;
-        self.ledger.successors_released(successors.lease_id, released);
-        self.respond(response, released).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
-        self.write(settlements, WriteStatement::Settle(successors)).await
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        self.write(settlements, WriteStatement::Settle).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
-        Ok(self.write(released, WriteStatement::Release).await?.statuses)
+        self.write(released, WriteStatement::Release).await
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, OutboxError> {

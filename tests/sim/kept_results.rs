@@ -69,10 +69,13 @@ struct Outbox {
 impl Outbox {
     fn with_backlog(concurrency: usize, order: Order, call: Duration) -> Outbox {
         let database = Arc::new(Database::default());
+        // Each of three relays with 16 slots gets keys. One without results can't know that they
+        // fail to be saved while claims work.
+        let keys = 48;
         let publish = |number: usize| {
             database.store.put(MemoryMessage {
                 topic: "orders".into(),
-                key: Some((number % 20).to_string()),
+                key: Some((number % keys).to_string()),
                 payload: b"{}".to_vec(),
                 ..MemoryMessage::default()
             })
@@ -262,12 +265,12 @@ async fn a_shutdown_saves_the_kept_results_if_the_database_returns_in_its_grace_
 }
 
 #[tokio::test(start_paused = true)]
-async fn successors_whose_claim_got_no_response_are_released_after_the_outage() {
+async fn a_run_whose_settle_got_no_response_continues_after_the_outage() {
     let outbox = Outbox::with_backlog(64, Order::ByKey { on_dead: OnDead::Block }, SECOND / 100);
     let database = outbox.database.clone();
-    database.loses_successors.store(true, Relaxed);
+    database.loses_response_in_run.store(true, Relaxed);
     outbox.fail(move |write, ids| {
-        OUTAGES[0].1(write, ids).filter(|_| !database.loses_successors.load(Relaxed))
+        OUTAGES[0].1(write, ids).filter(|_| !database.loses_response_in_run.load(Relaxed))
     });
 
     outbox.start_relay(1);

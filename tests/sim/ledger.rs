@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{
-    Claim, KEY_FAILURES_MAX, KeyPauseCause, Lease, LeaseId, LeaseStatus, MessageId, Order, Outcome,
-    Reason, Settlement, Transition,
+    Claim, InRun, KEY_FAILURES_MAX, KeyPauseCause, Lease, LeaseId, LeaseStatus, MessageId, Order,
+    Outcome, Reason, Settlement, Transition,
 };
 use tokio::time::Instant;
 
@@ -76,8 +76,8 @@ struct Inner {
     released_leases: HashSet<LeaseId>,
     /// When each lease was granted.
     granted: HashMap<LeaseId, Instant>,
-    /// The messages that settles have claimed, by the lease ID that the relay chose.
-    successors: HashMap<LeaseId, Vec<Lease>>,
+    /// For the lease of each follower, the message before it in its run.
+    follows: HashMap<LeaseId, MessageId>,
     /// The plugin's outcome under each lease.
     outcomes: HashMap<LeaseId, Outcome>,
     /// When a renewal reported to a relay that its lease was lost.
@@ -134,6 +134,7 @@ impl Ledger {
                 Order::ByKey { .. } if self.ordered => inner.assert_is_head_of_key(claim),
                 Order::ByKey { .. } | Order::None => {}
             }
+            let is_follower = inner.follows.contains_key(&claim.lease_id);
             let entry = inner.messages.entry(claim.message.id).or_default();
             assert_eq!(entry.finished, None, "{} was claimed after it had ended", claim.message.id);
             let lapsed = entry.lease.as_ref();
@@ -157,10 +158,13 @@ impl Ledger {
                 .map(|lapsed| [&lapsed.earlier[..], &[lapsed.id]].concat())
                 .unwrap_or_default();
             let lapsed = lapsed.is_some();
-            // If its topic has become ordered or its key was paused, the message may have been held
-            // in between, and the claim then does not report the expired lease.
+            // If its topic has become ordered, its key was paused or it was a follower, the message
+            // may have been held in between. The claim then does not report the expired lease.
+            let was_follower = entry.lease.as_ref().is_some_and(|lease| lease.may_be_held);
             let may_be_held = !self.ordered || matches!(claim.order, Order::Limited { .. });
-            let is_reported_correctly = claim.lapsed == lapsed || (may_be_held && lapsed);
+            let is_reported_correctly =
+                claim.lapsed == lapsed || ((may_be_held || was_follower) && lapsed);
+            let may_be_held = may_be_held || is_follower;
             assert!(
                 is_reported_correctly,
                 "a claim says of itself whether it took over a lost lease"
@@ -178,34 +182,20 @@ impl Ledger {
         }
     }
 
-    /// Records the successors that a settle has claimed under `lease_id`.
-    pub fn successors_claimed(&self, lease_id: LeaseId, claims: &[Claim]) {
+    /// Records the rest of the run that begins with `first`. Call it before [`Ledger::claimed`].
+    pub fn followers_claimed(&self, first: MessageId, followers: &[Claim]) {
         let mut inner = self.inner();
-        inner.counters.successors += claims.len() as u64;
-        inner.successors.insert(
-            lease_id,
-            claims
-                .iter()
-                .map(|claim| Lease { id: claim.message.id, lease_id: claim.lease_id })
-                .collect(),
-        );
-    }
-
-    /// Checks that a relay released `count` successors. Their leases end together, so it has
-    /// released either all that still had their lease, or none.
-    pub fn successors_released(&self, lease_id: LeaseId, count: u64) {
-        let mut inner = self.inner();
-        let mut released = 0;
-        for held in inner.successors.remove(&lease_id).into_iter().flatten().filter(|_| count > 0) {
-            let entry = inner.messages.entry(held.id).or_default();
-            if let Some(lease) = entry.lease.take_if(|lease| lease.id == held.lease_id) {
-                assert!(!lease.is_known, "{} was released although its relay knew of it", held.id);
-                entry.attempts -= 1;
-                released += 1;
-            }
+        inner.counters.followers += followers.len() as u64;
+        let mut before = first;
+        for follower in followers {
+            assert_eq!(
+                (follower.attempt.0, follower.lapses),
+                (1, 0),
+                "a follower was tried before"
+            );
+            inner.follows.insert(follower.lease_id, before);
+            before = follower.message.id;
         }
-        assert_eq!(released, count, "other messages than a settle's successors were released");
-        inner.counters.successors_released += count;
     }
 
     pub fn renewed(&self, id: MessageId, lease_id: LeaseId, status: LeaseStatus, lease: Duration) {
@@ -281,6 +271,7 @@ impl Ledger {
             Transition::Released { reason, error, .. } => {
                 entry.attempts -= 1;
                 released_leases.insert(settlement.lease_id);
+                counters.followers_dropped += u64::from(settlement.in_run == InRun::Dropped);
                 counters.count_release_before_call(error);
                 // Without an outcome, the message was released before any call started.
                 counters.interrupted +=
@@ -313,6 +304,14 @@ impl Ledger {
         let mut inner = self.inner();
         inner.counters.calls += 1;
         inner.assert_has_lease(claim, by);
+        if let Some(before) = inner.follows.get(&claim.lease_id) {
+            assert_eq!(
+                inner.messages[before].finished,
+                Some("delivered"),
+                "{} started before the result of {before} was saved",
+                claim.message.id
+            );
+        }
         // A frozen relay may start a call long after it has lost the lease. And no relay learns at
         // once that an operator has ended a lease.
         let may_be_late = by.was_frozen_since(inner.granted[&claim.lease_id])
@@ -470,7 +469,7 @@ impl Inner {
     }
 
     /// Checks that the claim's key is not paused and has no other message in flight, and that its
-    /// earlier messages were delivered or skipped.
+    /// earlier messages were delivered or skipped. The earlier ones of its own run don't count.
     fn assert_is_head_of_key(&mut self, claim: &Claim) {
         let (id, Some(key)) = (claim.message.id, &claim.message.key) else { return };
         let key = (claim.message.topic.to_string(), key.clone());
@@ -479,7 +478,12 @@ impl Inner {
         let of_key = &self.keys[&key];
         let place = of_key.iter().position(|other| *other == id).expect("it was published");
         let now = Instant::now();
-        for (index, other) in of_key.iter().enumerate().filter(|(_, other)| **other != id) {
+        let before = |lease: LeaseId| self.follows.get(&lease).copied();
+        let own_run = Vec::from_iter(std::iter::successors(before(claim.lease_id), |earlier| {
+            before(self.messages[earlier].lease.as_ref()?.id)
+        }));
+        let is_other = |other: &MessageId| *other != id && !own_run.contains(other);
+        for (index, other) in of_key.iter().enumerate().filter(|(_, other)| is_other(other)) {
             let entry = self.messages.get(other);
             let live =
                 entry.and_then(|entry| entry.lease.as_ref()).is_some_and(|lease| now < lease.until);

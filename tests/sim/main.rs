@@ -135,7 +135,10 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
         "nobody discarded or redrove anything"
     );
     assert!(counters.in_order > 0, "no key had a second message");
-    assert!(counters.successors > 0, "no settle claimed a key's next message");
+    assert!(
+        counters.followers > counters.followers_dropped && counters.followers_dropped > 0,
+        "no run continued, or none ended early"
+    );
     assert!(counters.skipped > 0, "no key was blocked");
     assert!(counters.pauses_by_plugin > 0, "no key had to rest");
     assert!(

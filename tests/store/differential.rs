@@ -8,13 +8,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{
-    AttemptRecord, KeyPause, KeyPauseCause, Lane, Lease, LeaseStatus, MessageId, OnDead, Order,
-    Reason, Settlement, State, Transition,
+    AttemptRecord, InRun, KeyPause, KeyPauseCause, Lane, Lease, LeaseStatus, MessageId, OnDead,
+    Order, Reason, RunLimits, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::Unaudited as _;
-use outboxd_store::{KeyFilter, KeySummary, MessageFilter, Selection};
+use outboxd_store::{ClaimTerms, KeyFilter, KeySummary, MessageFilter, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
@@ -47,6 +48,7 @@ struct Claimed {
     held: Lease,
     topic: &'static str,
     order: Order,
+    in_run: InRun,
 }
 
 fn minutes(minutes: u32) -> Duration {
@@ -63,11 +65,6 @@ impl Run {
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
-        // A busy relay arranges keys only in every 17th claim. Without this head start, few
-        // sequences would get there.
-        for _ in 0..12 {
-            self.claim_empty_topic().await;
-        }
     }
 
     /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the
@@ -141,18 +138,30 @@ impl Run {
                     .into_iter()
                     .map(|(topic, slots)| self.lane(topic, slots, *idle))
                     .collect();
-                let claimed =
-                    outbox.claim_oldest(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
+                let terms = ClaimTerms {
+                    lease: minutes(*lease),
+                    lapses_max: *lapses_max,
+                    pick: Pick::OLDEST,
+                };
+                let claimed = outbox.claim(&lanes, terms).await.expect("claim");
                 self.claim_empty_topic().await;
+                let follower_of = |id| {
+                    claimed.followers.iter().find_map(|(first, rest)| {
+                        let run =
+                            std::iter::once(*first).chain(rest.iter().map(|it| it.0.message.id));
+                        run.skip_while(|member| *member != id).nth(1)
+                    })
+                };
                 let mut described = Vec::new();
-                for claim in claimed.claims {
+                for claim in claimed.all().cloned() {
                     let message = self.number(claim.message.id);
                     let held = Lease { id: claim.message.id, lease_id: claim.lease_id };
                     let topic = TOPICS
                         .into_iter()
                         .find(|topic| *topic == &*claim.message.topic)
                         .expect("a topic of the test");
-                    self.leases.push(Claimed { held, topic, order: claim.order });
+                    let in_run = follower_of(held.id).map_or(InRun::Last, InRun::Followed);
+                    self.leases.push(Claimed { held, topic, order: claim.order, in_run });
                     described.push((
                         message,
                         claim.message.topic,
@@ -393,6 +402,7 @@ impl Run {
     fn lane(&self, topic: usize, slots: u32, idle: bool) -> Lane {
         Lane {
             idle: if idle { slots } else { 0 },
+            runs: RunLimits { followers_per_key: slots % 3, followers: 4 },
             ..Lane::new(TOPICS[topic], slots, self.orders[topic])
         }
     }
@@ -449,7 +459,7 @@ impl Run {
 }
 
 fn settlement(lease: Claimed, transition: Transition) -> Settlement {
-    let Claimed { held, topic, order } = lease;
+    let Claimed { held, topic, order, in_run } = lease;
     let record = AttemptRecord {
         took: Duration::from_millis(5),
         ..AttemptRecord::of(outboxd_core::Attempt(1))
@@ -463,6 +473,7 @@ fn settlement(lease: Claimed, transition: Transition) -> Settlement {
         order,
         has_key: true,
         endpoint: None,
+        in_run,
         rest: KeyPause::default(),
         record,
         follow_ups: vec![],

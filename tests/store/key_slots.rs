@@ -13,7 +13,7 @@ use crate::keys::{BLOCK, deliver_and_pause_key};
 const MINUTE: Duration = Duration::from_secs(60);
 
 on_every_store! {
-    a_settle_makes_the_next_message_of_its_key_the_head
+    a_busy_relay_claims_the_held_message_of_a_key_that_was_freed
     a_busy_relay_claims_the_head_of_a_new_key_and_leaves_its_later_messages_pending
     a_message_of_a_paused_key_is_held
     a_key_whose_pause_has_ended_is_found_behind_many_finished_keys
@@ -27,15 +27,14 @@ impl TestStore {
     }
 }
 
-async fn a_settle_makes_the_next_message_of_its_key_the_head(store: TestStore) {
+async fn a_busy_relay_claims_the_held_message_of_a_key_that_was_freed(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     assert_eq!(store.state_of(published[1]).await, State::Held);
 
     store.settle_one(&claims[0], Transition::Delivered).await;
-    assert_eq!(store.state_of(published[1]).await, State::Pending);
     let next = store.claim_ahead(9, BLOCK).await;
-    assert_eq!(ids(&next), [published[1]], "nobody had to look for it");
+    assert_eq!(ids(&next), [published[1]]);
 
     store.settle_one(&next[0], retry(Duration::ZERO)).await;
     store.settle_one(&claims[1], dead()).await;

@@ -5,18 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, State, Transition};
-use outboxd_fakes::Shortcuts as _;
+use outboxd_core::{Claim, LeaseStatus, MessageId, State, Transition};
 use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, KeyFilter, KeyState, OutboxError, Selection, Store, StoreOptions};
-use sqlx::{AssertSqlSafe, PgConnection};
+use sqlx::PgConnection;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::backend::{
-    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, retry, settlement, write,
-};
+use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, retry, write};
 use crate::limits_race::wait_until_one_waits_for_a_lock;
+use crate::runs::{claim_runs, dropped, lane_with_runs, result_of_first};
 
 const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const RELAYS: usize = 4;
@@ -66,18 +64,24 @@ impl Race {
 
     /// Claims, checks and settles until all messages have ended.
     async fn relay(&self, store: Store) {
-        let lanes = [Lane::new(TOPIC, 3, Order::ByKey { on_dead: OnDead::Block })];
         while self.publishing.load(Relaxed) || !self.all_ended().await {
-            let claims =
-                store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
-            for claim in &claims {
-                self.check(claim).await;
+            let runs = claim_runs(&*store.outbox, lane_with_runs(3, fastrand::u32(..8))).await;
+            for run in &runs {
+                self.check(&run[0]).await;
             }
-            if claims.is_empty() {
+            if runs.is_empty() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            for claim in claims {
-                self.end(&store, claim).await;
+            for run in runs {
+                let mut next = 1;
+                while self.end(&store, &run[next - 1..]).await && next < run.len() {
+                    self.check(&run[next]).await;
+                    next += 1;
+                }
+                let rest = &run[next..];
+                if !rest.is_empty() {
+                    write(&*store.outbox, &Vec::from_iter(rest.iter().map(dropped))).await;
+                }
             }
         }
     }
@@ -99,7 +103,9 @@ impl Race {
         key.in_flight = Some(id);
     }
 
-    async fn end(&self, store: &Store, claim: Claim) {
+    /// Ends the first of these messages of a run, and returns whether it was saved as delivered.
+    async fn end(&self, store: &Store, run: &[Claim]) -> bool {
+        let claim = &run[0];
         let name = claim.message.key.as_deref().expect("all have keys");
         let transition = match fastrand::u8(..20) {
             0 => dead(),
@@ -120,8 +126,10 @@ impl Race {
                 }
             }
         }
-        self.delivered.fetch_add(u64::from(transition == Transition::Delivered), Relaxed);
-        write(&*store.outbox, &[settlement(&claim, transition)]).await;
+        let is_delivered = transition == Transition::Delivered;
+        self.delivered.fetch_add(u64::from(is_delivered), Relaxed);
+        write(&*store.outbox, &[result_of_first(run, transition)]).await == [LeaseStatus::Held]
+            && is_delivered
     }
 
     /// Redrives or skips messages that block their key, and discards a message now and then.
@@ -323,41 +331,30 @@ async fn a_discard_whose_caller_is_dropped_does_not_block_the_key() {
     assert_eq!(claimed, published[1..]);
 }
 
-/// The trigger acts as two settles that commit after the keys were read, and before they are
-/// written.
+/// The lock on the table lets a claim read the key, but keeps its take waiting.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn if_a_keys_head_changes_during_a_claim_its_backlog_is_held_except_for_the_new_head() {
-    let store = TestStore::postgres().await;
-    store.publish_keyed(&["a"]).await;
-    let running = ids(&store.claim_by_key(9, crate::keys::BLOCK).await)[0];
-    let deleted = store.publish_keyed(&["a"]).await[0];
-    let backlog = store.publish_keyed(&["a", "a", "a"]).await;
-    let settle = format!(
-        "create function shop.settle() returns trigger language plpgsql as $$ begin
-            delete from shop.outbox where id in ('{running}', '{deleted}');
-            update shop.outbox_keys set head = '{}' where head = '{running}';
-            return null;
-        end $$;
-        create trigger settle after insert on shop.outbox_keys execute function shop.settle()",
-        backlog[0]
-    );
-    sqlx::raw_sql(AssertSqlSafe(settle))
-        .execute(&mut store.postgres_connection().await)
-        .await
-        .unwrap();
+async fn if_a_key_changes_during_a_claim_its_backlog_is_still_held_but_nothing_is_leased() {
+    for is_running in [true, false] {
+        let store = store_with_long_timeouts().await;
+        let published = store.publish_keyed(&["a", "a"]).await;
+        let first = store.claim_by_key(9, crate::keys::BLOCK).await;
+        if !is_running {
+            store.settle_one(&first[0], Transition::Delivered).await;
+        }
+        let later = store.publish_keyed(&["a"]).await[0];
+        let other = TestStore::another_connection(&store).await;
+        other.execute("begin; lock table outbox_keys in exclusive mode").await.unwrap();
+        let change_key = async {
+            wait_until_one_waits_for_a_lock(&mut store.postgres_connection().await).await;
+            let change = format!("update outbox_keys set head = '{}'; commit", published[0]);
+            other.execute(&change).await.unwrap();
+        };
 
-    let claimed = store
-        .outbox
-        .claim_oldest(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX)
-        .await
-        .unwrap();
+        let (runs, ()) = tokio::join!(claim_runs(&*store.outbox, lane_with_runs(9, 0)), change_key);
 
-    assert_eq!(ids(&claimed.claims), backlog[..1]);
-    assert_eq!(
-        [store.state_of(backlog[1]).await, store.state_of(backlog[2]).await],
-        [State::Held; 2]
-    );
-    store.settle_one(&claimed.claims[0], Transition::Delivered).await;
-    assert_eq!(ids(&store.claim_by_key(9, crate::keys::BLOCK).await), backlog[1..2]);
+        assert!(runs.is_empty(), "{runs:?}");
+        let expected = if is_running { State::Held } else { State::Pending };
+        assert_eq!(store.state_of(later).await, expected);
+    }
 }

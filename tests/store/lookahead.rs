@@ -92,7 +92,6 @@ async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
     }
 }
 
-/// Settles claim the next messages of those keys, so the relay's own claims find none of them.
 async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight(store: TestStore) {
     store.fill_keys("busy", 25, 3000).await;
     let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, 100, BLOCK) }];

@@ -51,6 +51,7 @@ mod repair;
 mod replace;
 mod replay;
 mod retries;
+mod runs;
 mod schedules;
 mod schema;
 mod servers;
@@ -60,7 +61,6 @@ mod snapshot;
 #[cfg(target_os = "linux")]
 mod sqlite_calls;
 mod stable_ids;
-mod successors;
 mod sweep;
 mod test_helpers;
 mod upgrade;

@@ -92,7 +92,7 @@ pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim.sql");
 pub const DUE_TOPICS: &str =
     include_str!("../../host/store/src/postgres/sql/polling/due_topics.sql");
-pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], bigint, bigint)";
+pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[])";
 pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/delivery/settle.sql");
 pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/delivery/release.sql");
 pub const RENEW: &str = include_str!("../../host/store/src/postgres/sql/delivery/renew.sql");
@@ -387,9 +387,9 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
     for (statement, arguments) in [
         (
             "settle",
-            "ids, leases, 30000, 1048576, topics, leases[1], entries, states, waits, nothing, nothing, frees, waits, nothing, waits, frees, releases",
+            "ids, leases, states, waits, nothing, nothing, entries, frees, waits, nothing, waits, leases, releases",
         ),
-        ("settle_delete", "ids, leases, 30000, 1048576, topics, leases[1], frees"),
+        ("settle_delete", "ids, leases, leases"),
         ("settle_delete_slotless", "ids, leases, topics"),
         ("settle_update_slotless", "ids, leases, states, waits, nothing, nothing, entries, topics"),
         ("release", "ids, leases, waits, nothing, nothing, entries"),

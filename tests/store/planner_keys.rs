@@ -8,18 +8,13 @@ use crate::planner::{
     rows, set, settles,
 };
 
-const READ_KEY_SLOTS: &str =
-    include_str!("../../host/store/src/postgres/sql/keys/read_key_slots.sql");
-const READ_KEY_SLOTS_HEAD: &str =
-    "read_key_slots (text[], bigint, bigint, boolean, bigint, boolean)";
-const WRITE_KEY_SLOTS: &str =
-    include_str!("../../host/store/src/postgres/sql/keys/write_key_slots.sql");
-const CLAIM_BY_KEY: &str =
-    include_str!("../../host/store/src/postgres/sql/delivery/claim_by_key.sql");
-const CLAIM_BY_KEY_HEAD: &str = "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
+const READ_KEYS: &str = include_str!("../../host/store/src/postgres/sql/keys/read_keys.sql");
+const READ_KEYS_HEAD: &str = "read_keys (text[], bigint[], uuid[], bigint[], bigint[], bigint[], boolean[], bigint[], bigint[], bigint[], bigint, boolean)";
+const TAKE_KEYS: &str = include_str!("../../host/store/src/postgres/sql/keys/take_keys.sql");
+const TAKE_KEYS_HEAD: &str = "take_keys (text, text[], bigint, bigint)";
 const SETTLE_DELETE: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_delete.sql");
-const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[], bigint, bigint)";
+const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[])";
 const SETTLE_DELETE_SLOTLESS: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_slotless.sql");
 const SETTLE_UPDATE_SLOTLESS: &str =
@@ -52,61 +47,53 @@ async fn a_claim_by_key_reads_no_held_message() {
         store.execute(statement).await.expect("analyze");
     }
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
-    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
-    prepare(&mut connection, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
+    prepare(&mut connection, READ_KEYS_HEAD, READ_KEYS).await;
+    prepare(&mut connection, TAKE_KEYS_HEAD, TAKE_KEYS).await;
+    let take = take_keys(&mut connection, 16, 2).await;
 
-    for is_ordered in [true, false] {
-        let write = write_key_slots(&mut connection, is_ordered).await;
-        let claim = format!(
-            "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}', false, {FROM_START})"
-        );
-        for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
-            set(&mut connection, "plan_cache_mode", cache).await;
-            for _ in 0..7 {
-                let (cost, plan) = Cost::of(
-                    &mut connection,
-                    &executes(READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"),
-                )
-                .await;
-                // The claim reads the due messages. For each of their keys, it also reads the
-                // message that has the slot and the first one that waits.
-                cost.assert_reads_at_most(700.0, &plan);
-                let (cost, plan) = Cost::of(&mut connection, &write).await;
-                // Each message is read once to lock it and once to change it.
-                cost.assert_reads_at_most(500.0, &plan);
-            }
-        }
-        sqlx::raw_sql(sqlx::AssertSqlSafe(write)).execute(&mut connection).await.unwrap();
-        for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
-            set(&mut connection, "plan_cache_mode", cache).await;
-            for _ in 0..7 {
-                let (cost, plan) = Cost::of(&mut connection, &claim).await;
-                // The claim reads the window, then the messages that have a slot to find the
-                // oldest, then those that it takes.
-                cost.assert_reads_at_most(450.0, &plan);
-                assert_eq!(plan[0]["Plan"]["Actual Rows"].as_f64(), Some(16.0), "{plan:#}");
-            }
+    for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
+        set(&mut connection, "plan_cache_mode", cache).await;
+        for per_key in [0, 2].repeat(4) {
+            let (cost, plan) = Cost::of(&mut connection, &read_keys(40, per_key)).await;
+            // It reads the window. For each of its first keys, it finds a few messages, and reads them.
+            cost.assert_reads_at_most(700.0, &plan);
+            assert!(cost.keys_read <= 100.0, "{cost:?}:\n{plan:#}");
+            let (cost, plan) = Cost::of(&mut connection, &take).await;
+            // Each message is read to lock it and to change it, and one of each key for that key.
+            cost.assert_reads_at_most(80.0, &plan);
+            assert_eq!(plan[0]["Plan"]["Actual Rows"].as_f64(), Some(17.0), "{plan:#}");
         }
     }
 }
 
-/// Returns the EXECUTE text that gives the first message of each free key its slot.
-async fn write_key_slots(connection: &mut PgConnection, is_ordered: bool) -> String {
-    let turns = if is_ordered { "'{}'::uuid[]" } else { "array[first.id]" };
-    let keys = format!(
-        "select json_agg(json_build_object(
-             'place', k.ctid::text, 'version', k.xmin::text, 'head', first.id, 'turns', {turns}, 'given', array[first.id],
-             'held', '{{}}'::uuid[], 'is_over', false
-         ))::text
-         from (select k.ctid, k.xmin, k.* from shop.outbox_keys as k where k.key like 'free%' order by k.free_at, k.key limit 200) as k
-         cross join lateral (
-             select o.id from shop.outbox as o where o.topic = k.topic and o.key = k.key order by o.seq limit 1
-         ) as first"
+/// Returns the EXECUTE text that reads at most `keys` keys of an idle relay's topic `busy`.
+fn read_keys(keys: u32, per_key: u32) -> String {
+    let window = keys.max(200);
+    format!(
+        "execute read_keys ('{{busy}}', {FROM_START}, '{{{window}}}', '{{{keys}}}', '{{{keys}}}', '{{true}}', '{{{per_key}}}', '{{0}}', '{{0}}', 4294967295, false)"
+    )
+}
+
+/// Returns the EXECUTE text that takes the first `messages` messages of some keys named `free…`. It
+/// leases one of each key, and holds the others.
+async fn take_keys(connection: &mut PgConnection, keys: u32, messages: u32) -> String {
+    let changes = format!(
+        "select coalesce(json_agg(c), '[]')::text from (
+             select row_number() over () as number, true as has_key, k.ctid::text as place, k.xmin::text as version, m.ids[1] as head,
+                 '{{}}'::uuid[] as turns, 0 as pause_ms, false as is_over, false as only_holds, m.*
+             from (select k.ctid, k.xmin, k.* from shop.outbox_keys as k where k.key like 'free%' order by k.key limit {keys}) as k
+             cross join lateral (
+                 select array_agg(o.id) as ids, array_agg(o.version) as versions, array['lease'] || array_fill('hold'::text, array[count(*)::int - 1]) as actions
+                 from (
+                     select o.id, o.ctid::text || ' ' || o.xmin::text as version
+                     from shop.outbox as o where o.topic = k.topic and o.key = k.key and o.state = 'pending' order by o.seq limit {messages}
+                 ) as o
+             ) as m
+         ) as c"
     );
-    let keys: String =
-        sqlx::query_scalar(sqlx::AssertSqlSafe(keys)).fetch_one(connection).await.unwrap();
-    format!("execute write_key_slots ('{keys}')")
+    let changes: String =
+        sqlx::query_scalar(sqlx::AssertSqlSafe(changes)).fetch_one(connection).await.unwrap();
+    format!("execute take_keys ('{changes}', '{{busy}}', 30000, 1048576)")
 }
 
 /// Most of the key's messages are already pending again.
@@ -170,7 +157,7 @@ async fn freeing_slots_reads_only_their_keys() {
     let arguments: (String, String, String) = sqlx::query_as(
         "select
              string_agg(quote_literal(a.text), ', ' order by a.place),
-             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place <= 6 or a.place = 12),
+             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place in (1, 2, 12)),
              (select quote_literal(array_agg(id)::text) from shop.outbox where state = 'dead')
          from (
              select array_agg(id)::text as ids, array_agg(lease_id)::text as leases, array_agg('dead'::text)::text as states,
@@ -179,9 +166,8 @@ async fn freeing_slots_reads_only_their_keys() {
              from shop.outbox where state = 'processing'
          ) as s
          cross join lateral (values
-             (1, ids), (2, leases), (3, '30000'), (4, '1048576'), (5, '{busy}'), (6, gen_random_uuid()::text), (7, entries),
-             (8, states), (9, zeros), (10, reasons), (11, reasons), (12, frees), (13, zeros), (14, causes), (15, ones),
-             (16, frees), (17, releases)
+             (1, ids), (2, leases), (3, states), (4, zeros), (5, reasons), (6, reasons), (7, entries), (8, frees), (9, zeros),
+             (10, causes), (11, ones), (12, leases), (13, releases)
          ) as a (place, text)",
     )
     .fetch_one(&mut connection)
@@ -221,31 +207,26 @@ async fn new_keys_without_statistics_cause_no_quadratic_join() {
     store.execute("vacuum analyze outbox").await.expect("analyze");
     let mut connection = store.postgres_connection().await;
     plan_as_a_relay(&mut connection).await;
-    prepare(&mut connection, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
-    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
+    prepare(&mut connection, READ_KEYS_HEAD, READ_KEYS).await;
+    prepare(&mut connection, TAKE_KEYS_HEAD, TAKE_KEYS).await;
     prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
 
-    let write = write_key_slots(&mut connection, true).await;
-    for execute in [&executes(READ_KEY_SLOTS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write]
-    {
+    let take = take_keys(&mut connection, 1000, 1).await;
+    for execute in [&read_keys(1000, 0), &take] {
         let (cost, plan) = Cost::of(&mut connection, execute).await;
         assert!(cost.keys_read <= 4000.0 && cost.mismatches <= 1000.0, "{cost:?}:\n{plan:#}");
     }
-    sqlx::raw_sql(sqlx::AssertSqlSafe(write)).execute(&mut connection).await.unwrap();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(take)).execute(&mut connection).await.unwrap();
 
-    let lease = "update shop.outbox set state = 'processing', lease_id = gen_random_uuid(), available_at = now() + interval '1 minute'";
-    sqlx::raw_sql(lease).execute(&mut connection).await.unwrap();
-    let leases = "select array_agg(id)::text, array_agg(lease_id)::text, array_agg(true)::text from shop.outbox";
-    let (ids, leases, in_order): (String, String, String) =
+    let leases = "select array_agg(id)::text, array_agg(lease_id)::text, array_agg(null::uuid)::text from shop.outbox";
+    let (ids, leases, followers): (String, String, String) =
         sqlx::query_as(leases).fetch_one(&mut connection).await.unwrap();
     // The settings are those of the connections that settle.
     set(&mut connection, "enable_nestloop", "off").await;
-    let settle = format!(
-        "execute settle_delete ('{ids}', '{leases}', 30000, 1048576, '{{busy}}', null, '{in_order}')"
-    );
+    let settle = format!("execute settle_delete ('{ids}', '{leases}', '{followers}')");
     let (cost, plan) = Cost::of(&mut connection, &settle).await;
-    // Each key is read to lock it, and the 200 whose slots are freed again to delete them.
-    assert!(cost.keys_read <= 1200.0 && cost.mismatches == 0.0, "{cost:?}:\n{plan:#}");
+    // Each key is read to lock it, and again to delete it.
+    assert!(cost.keys_read <= 2000.0 && cost.mismatches == 0.0, "{cost:?}:\n{plan:#}");
 }
 
 /// Connections keep their plans, and a relay may start long before its first backlog.
@@ -265,23 +246,14 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
         plan_as_a_relay(connection).await;
     }
     set(&mut ends, "enable_nestloop", "off").await;
-    let claiming = [
-        (CLAIM_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, false"),
-        (
-            CLAIM_BY_KEY_HEAD,
-            "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false",
-        ),
-        (
-            CLAIM_BY_KEY_HEAD,
-            "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false",
-        ),
-        (READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"),
-    ];
+    let claim = format!(
+        "execute claim ('{{busy}}', '{{100}}', 30000, 1048576, 4294967295, false, {FROM_START})"
+    );
+    let claiming = [claim, read_keys(40, 0), read_keys(40, 2)];
     prepare(&mut claims, CLAIM_HEAD, CLAIM).await;
-    prepare(&mut claims, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
-    prepare(&mut claims, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
-    for (head, arguments) in claiming {
-        Cost::of(&mut claims, &executes(head, arguments)).await;
+    prepare(&mut claims, READ_KEYS_HEAD, READ_KEYS).await;
+    for execute in &claiming {
+        Cost::of(&mut claims, execute).await;
     }
     for (head, text) in [
         (SETTLE_HEAD, SETTLE),
@@ -324,8 +296,8 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     );
     store.execute(&fill).await.expect("fill the tables");
 
-    for (head, arguments) in claiming {
-        let (cost, plan) = Cost::of(&mut claims, &executes(head, arguments)).await;
+    for head in &claiming {
+        let (cost, plan) = Cost::of(&mut claims, head).await;
         cost.assert_reads_at_most(1200.0, &plan);
         assert!(cost.keys_read <= 1200.0 && cost.pages <= 3000.0, "{head}: {cost:?}\n{plan:#}");
     }
@@ -348,31 +320,23 @@ async fn holding_the_backlogs_of_some_keys_reads_no_others() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     plan_as_a_relay(&mut connection).await;
-    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
-    Cost::of(&mut connection, "execute write_key_slots ('[]')").await;
+    prepare(&mut connection, TAKE_KEYS_HEAD, TAKE_KEYS).await;
+    Cost::of(&mut connection, "execute take_keys ('[]', '{}', 0, 0)").await;
     let fill = format!(
         "begin;
          set local session_replication_role = replica;
-         insert into outbox (topic, key, payload) select 'busy', 'key' || n / 10, '{{}}' from generate_series(0, {}) n;
-         insert into outbox_keys (topic, key, head) select distinct on (key) topic, key, id from outbox order by key, seq;
+         insert into outbox (topic, key, payload) select 'busy', 'free' || n / 10, '{{}}' from generate_series(0, {}) n;
+         insert into outbox_keys (topic, key) select distinct topic, key from outbox;
          commit",
         rows()
     );
     store.execute(&fill).await.expect("fill the tables");
-    let changes = "select json_agg(k)::text from (
-             select '(0,1)' as place, '' as version, k.head, k.turns, k.turns as given, false as is_over,
-                 array(select m.id from shop.outbox as m where m.key = k.key and m.id <> k.head) as held
-             from shop.outbox_keys as k
-             order by k.key
-             limit 10
-         ) as k";
-    let changes: String = sqlx::query_scalar(changes).fetch_one(&mut connection).await.unwrap();
+    let take = take_keys(&mut connection, 10, 10).await;
 
-    let (cost, plan) =
-        Cost::of(&mut connection, &format!("execute write_key_slots ('{changes}')")).await;
+    let (cost, plan) = Cost::of(&mut connection, &take).await;
 
-    // Each of the 90 messages is read to lock it and to change it.
-    cost.assert_reads_at_most(200.0, &plan);
+    // Each of the 100 messages is read to lock it and to change it.
+    cost.assert_reads_at_most(210.0, &plan);
     assert!((10.0..=30.0).contains(&cost.keys_read), "{cost:?}\n{plan:#}");
 }
 
@@ -397,19 +361,13 @@ async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     plan_as_a_relay(&mut connection).await;
 
     let since_2020 = "'{1577836800000000}'";
-    for (head, text, arguments) in [
-        ("due (text[])", DUE_TOPICS, "'{busy}'"),
-        (READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS, "'{busy}', 200, 16, true, 2, false"),
-        (
-            CLAIM_BY_KEY_HEAD,
-            CLAIM_BY_KEY,
-            "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false",
-        ),
+    for (head, text, execute) in [
+        ("due (text[])", DUE_TOPICS, format!("execute due ('{{busy}}', {FROM_START})")),
+        (READ_KEYS_HEAD, READ_KEYS, read_keys(16, 2)),
     ] {
         prepare(&mut connection, head, text).await;
         let (cost, plan) =
-            Cost::of(&mut connection, &executes(head, arguments).replace("'{0}'", since_2020))
-                .await;
+            Cost::of(&mut connection, &execute.replacen("'{0}'", since_2020, 1)).await;
         // The old versions fill 500 pages.
         assert!(cost.keys_read <= 25.0 && cost.pages <= 250.0, "{head}: {cost:?}\n{plan:#}");
     }
@@ -420,13 +378,4 @@ async fn plan_as_a_relay(connection: &mut PgConnection) {
     set(connection, "plan_cache_mode", "force_generic_plan").await;
     set(connection, "enable_seqscan", "off").await;
     set(connection, "enable_bitmapscan", "off").await;
-}
-
-/// The EXECUTE text of a statement that was prepared with `head`.
-fn executes(head: &str, arguments: &str) -> String {
-    let free_keys = if head == READ_KEY_SLOTS_HEAD { ", '{0}', '{0}'" } else { "" };
-    format!(
-        "execute {} ({arguments}, {FROM_START}{free_keys})",
-        head.split(' ').next().unwrap_or_default()
-    )
 }

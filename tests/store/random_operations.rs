@@ -36,7 +36,7 @@ pub enum Operation {
         lanes: Vec<(usize, u32)>,
         lease: u32,
         lapses_max: u32,
-        /// Whether the slots are idle, which makes the store arrange keys.
+        /// Whether the slots are idle, which makes the store hold messages.
         idle: bool,
     },
     Renew {

@@ -39,20 +39,42 @@ pub struct Attempt(pub u32);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lane {
     pub topic: Arc<str>,
-    /// The most messages to claim.
+    /// The most messages to claim, not counting followers.
     pub slots: u32,
     /// How many of those messages could start immediately. The others would wait in the relay. If
-    /// the store finds fewer than this in a topic that is ordered or limited by key, it looks for
-    /// keys that it can unblock.
+    /// the store finds fewer than this in a topic that is ordered or limited by key, it holds the
+    /// messages that can't start, to reach those behind them.
     pub idle: u32,
     pub order: Order,
+    pub runs: RunLimits,
 }
 
 impl Lane {
-    /// Makes a lane whose slots are all idle.
+    /// Makes a lane whose slots are all idle, without runs.
     pub fn new(topic: &str, slots: u32, order: Order) -> Lane {
-        Lane { topic: topic.into(), slots, idle: slots, order }
+        Lane { topic: topic.into(), slots, idle: slots, order, runs: RunLimits::default() }
     }
+}
+
+/// How many *followers* a claim may lease in an ordered topic. They are the messages right behind
+/// the head of a key, and form a *run* with it. The default is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RunLimits {
+    pub followers_per_key: u32,
+    pub followers: u32,
+}
+
+/// Where a result stands in its run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum InRun {
+    /// No follower waits for it. That includes every message outside a run.
+    #[default]
+    Last,
+    /// This follower starts once it is saved, so a claim would find nothing new in its key.
+    Followed(MessageId),
+    /// It is a follower that is released because its run has ended. It gives up its place in the
+    /// key's row, unlike any other released message.
+    Dropped,
 }
 
 /// A message under a lease.
@@ -108,6 +130,7 @@ pub struct Settlement {
     pub has_key: bool,
     /// Set if the message is for a customer's endpoint.
     pub endpoint: Option<String>,
+    pub in_run: InRun,
     /// The pause and the failure count to apply to the message's key.
     pub rest: KeyPause,
     pub record: AttemptRecord,
@@ -157,6 +180,7 @@ impl Settlement {
             has_key: claim.message.key.is_some(),
             endpoint: (claim.message.key.clone())
                 .filter(|_| crate::CopyTopic::is_for_endpoints(&claim.message.topic)),
+            in_run: InRun::Last,
             rest: KeyPause::default(),
             record: AttemptRecord::of(claim.attempt),
             follow_ups: Vec::new(),
@@ -167,6 +191,19 @@ impl Settlement {
             events: Vec::new(),
             log: None,
             transcript: Transcript::default(),
+        }
+    }
+
+    /// Returns whether a follower may start once this result is saved.
+    pub fn continues_run(&self) -> bool {
+        self.transition == Transition::Delivered && self.rest.time.is_zero()
+    }
+
+    /// Returns the follower that takes over the message's slot.
+    pub fn follower(&self) -> Option<MessageId> {
+        match self.in_run {
+            InRun::Followed(follower) if self.continues_run() => Some(follower),
+            _ => None,
         }
     }
 

@@ -1,14 +1,11 @@
-//! Assigns a key's slots to its messages, in topics that are ordered or limited by key. A message
-//! needs one of its key's slots to be claimed. The schema and some names call a slot a
-//! "turn". The messages that have a slot are the key's *occupants*.
+//! Decides which messages of a key a claim leases, in topics that are ordered or limited by key. A
+//! message gets its key's slot and its lease in the same write.
 //!
 //! - An *ordered* key has one slot. The head of its queue holds that slot until the message is
-//!   finished. A message that waits for a retry keeps it, and so does a blocking dead letter.
+//!   finished. A message that waits for a retry keeps it, and so does a blocking dead letter. A
+//!   claim may lease a *run*: the head, and some *followers*, which are the messages right behind
+//!   it. The relay starts a follower only after it has saved the result before it.
 //! - A *limited* key has `per_key` slots. Each is freed when an attempt ends.
-//!
-//! In `<table>_keys`, an ordered key stores its head in `head`, and `turns` is empty. A limited key
-//! stores the messages that have its slots in `turns`, and uses `head` only as a mark (see
-//! [`Key::head`]).
 //!
 //! After [`KEY_FAILURES_MAX`] target failures in a row, the key's *circuit breaker* is open. The
 //! key then has only one slot, for a *probe*: a message that tests whether the target is back.
@@ -20,17 +17,16 @@ use crate::{KEY_FAILURES_MAX, Order, State};
 #[derive(Clone, Debug)]
 pub struct Key<Id> {
     pub order: Order,
-    /// In an ordered topic, the message that has the slot. In a limited topic, it names a message
-    /// that has a slot, or else the first one that waits for a retry. `None` marks an unpaused key
-    /// as free, so that relays look for messages to give its slots to.
+    /// In an ordered topic, the message that has the slot. In a limited topic, one of `turns`, or
+    /// else a message that the key waits for. `None` marks the key as *free*: claims visit it as
+    /// soon as it isn't paused, even if all of its messages are held.
     pub head: Option<Id>,
-    /// The messages that have a slot, in a limited topic.
+    /// In an ordered topic, the followers in order. In a limited topic, the messages with a slot.
     pub turns: Vec<Id>,
-    /// Whether the key is paused.
-    pub rests: bool,
+    pub is_paused: bool,
     /// The consecutive failures of its target.
     pub failures: u32,
-    /// In publish order: every message that has a slot or is due, and the first few that wait.
+    /// In publish order: `head` and `turns`, the first few that wait, and some that are due.
     pub messages: Vec<KeyMessage<Id>>,
 }
 
@@ -40,124 +36,177 @@ pub struct KeyMessage<Id> {
     pub state: State,
     /// Whether the message is due, or its lease has expired.
     pub is_due: bool,
+    pub is_retry: bool,
+    /// Whether this claim may lease it once it is due. A claim may skip retries, for example.
+    pub may_claim: bool,
+    /// Whether it may be a follower once it is due.
+    pub may_follow: bool,
 }
 
-/// A key's next state, as [`Key::arrange`] has decided it. `head` and `turns` are as in [`Key`].
+/// A key's next state. It must be written as a whole or not at all, except for `held`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Arranged<Id> {
+pub struct KeyPlan<Id> {
     pub head: Option<Id>,
     pub turns: Vec<Id>,
-    /// The messages that get a slot.
-    pub given: Vec<Id>,
-    /// The messages that become `held`.
+    /// In an ordered topic, this is one run, in order.
+    pub leased: Vec<Id>,
+    /// The messages with an expired lease that lose their slot. They become `held`, so that their
+    /// relay can't renew the lease.
+    pub revoked: Vec<Id>,
+    /// A message that the key waits for, since this claim can't lease it. It becomes pending if it
+    /// is held. Claims then find it by its due time, and no longer visit the key as a free one.
+    pub awaited: Option<Id>,
+    /// The due messages that become `held`, so that claims no longer read them.
     pub held: Vec<Id>,
     /// The key has no waiting or running message, so its row can be deleted.
     pub is_over: bool,
 }
 
+impl<Id> KeyMessage<Id> {
+    fn can_start(&self) -> bool {
+        self.is_due && self.may_claim && self.is_unfinished()
+    }
+
+    /// A lease that this claim may not take over counts as live, since its result may still come.
+    fn is_running(&self) -> bool {
+        self.state == State::Processing && !self.can_start()
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.is_unfinished() && !self.is_running()
+    }
+
+    fn is_unfinished(&self) -> bool {
+        !matches!(self.state, State::Delivered | State::Dead)
+    }
+}
+
 impl<Id: Clone + PartialEq> Key<Id> {
-    /// Gives free slots to the oldest waiting messages, and makes the other due messages `held`. If
-    /// `holds_all` is false, those stay due instead, as long as a slot is in use and the key is not
-    /// paused. A busy relay prefers that, because holding a message costs two writes.
-    pub fn arrange(&self, holds_all: bool) -> Arranged<Id> {
-        self.arrange_with(holds_all, &[], Pick::OLDEST)
+    /// Returns the messages that could start now, together. `pick` says whether a limited key
+    /// favors retries or first attempts.
+    pub fn startable(&self, pick: Pick) -> Vec<Id> {
+        if self.is_ordered() {
+            let is_idle = self.listed().all(|message| !message.is_running());
+            return ids(self.next_in_order().filter(|next| is_idle && next.can_start()));
+        }
+        let occupants = self.occupants();
+        let mut startable = ids(self.listed().filter(|message| message.can_start()));
+        startable.retain(|id| occupants.contains(id));
+        startable.extend(self.choose_for_free_slots(&occupants, KeyMessage::can_start, pick));
+        startable
     }
 
-    /// Like [`Key::arrange`], but limits the slots that the messages in `retries` get, so that they
-    /// cannot keep a limited key's first attempts waiting. `pick` says what the relay is claiming:
-    /// any due messages, or only first attempts.
-    pub fn arrange_with(&self, holds_all: bool, retries: &[Id], pick: Pick) -> Arranged<Id> {
-        let is_ordered = matches!(self.order, Order::ByKey { .. });
-        let is_paused = self.rests;
-
-        // Find the messages that keep their slot, and how many slots that leaves free.
-        let mut occupants = if is_ordered {
-            self.head.iter().cloned().collect()
-        } else {
-            self.remaining_occupants()
+    /// Returns at most `count` followers for the startable message of an ordered key. The key's
+    /// first `count + 1` waiting messages must have been read.
+    ///
+    /// A message that has failed or lost a lease goes alone, and so does any of a failing key.
+    pub fn followers(&self, count: usize) -> Vec<Id> {
+        let is_fresh =
+            |message: &&KeyMessage<Id>| !message.is_retry && message.state != State::Processing;
+        let may_have_run = self.is_ordered() && self.failures == 0 && !self.is_paused;
+        let Some(first) = self.next_in_order().filter(|first| may_have_run && is_fresh(first))
+        else {
+            return Vec::new();
         };
-        let is_blocked = !is_ordered && occupants.is_empty() && self.has_dead_head();
-        // A claim of first attempts may take a slot from a retry, which then has to become `held`.
-        let may_displace = holds_all && !is_ordered && pick == Pick::FirstAttempts;
-        if may_displace && let Some(displaced) = self.retry_to_displace(&occupants, retries) {
-            occupants.retain(|id| *id != displaced);
+        let later = self.messages.iter().filter(|other| other.is_waiting() && other.id != first.id);
+        ids(later.take(count).take_while(|m| is_fresh(m) && m.can_start() && m.may_follow))
+    }
+
+    /// Returns the key's state once `leased` are leased, which are some of [`Key::startable`] and
+    /// then [`Key::followers`]. They may be none only if nothing is startable.
+    ///
+    /// Unless `holds_all`, due messages stay pending behind a running one. A busy relay prefers
+    /// that, because holding a message costs a write.
+    pub fn plan(&self, leased: Vec<Id>, holds_all: bool, pick: Pick) -> KeyPlan<Id> {
+        let (mut plan, stay_due) = match self.is_ordered() {
+            true => (self.plan_ordered(leased), Vec::new()),
+            false => self.plan_limited(leased, pick),
+        };
+        let is_stuck = !self.is_ordered() && plan.turns.is_empty();
+        let should_hold = holds_all || self.is_paused || is_stuck;
+        for message in &self.messages {
+            let id = &message.id;
+            if plan.head.as_ref() == Some(id) || plan.turns.contains(id) {
+                continue;
+            }
+            if message.state == State::Processing && self.lists(id) {
+                plan.revoked.push(id.clone());
+            } else if should_hold && message.is_due && message.is_waiting() {
+                let is_held = message.state == State::Held;
+                plan.held.extend((!is_held && !stay_due.contains(id)).then(|| id.clone()));
+            }
         }
-        let free = if is_paused || is_blocked {
-            0
-        } else {
-            self.slots_max().saturating_sub(occupants.len())
-        };
+        // An awaited message needs no write if it is pending, and the key already waits for it.
+        plan.awaited.take_if(|id| plan.head == self.head && !self.is_in_state(id, State::Held));
+        let has_unfinished = self.messages.iter().any(KeyMessage::is_unfinished);
+        plan.is_over = plan.head.is_none() && !self.is_paused && !has_unfinished;
+        plan
+    }
 
-        // Give the free slots to waiting messages.
-        let wants_slot = |message: &&KeyMessage<Id>| match message.state {
-            State::Held => true,
-            // In an ordered key, a message takes its place in the order even before it is due.
-            State::Pending => is_ordered || message.is_due,
-            // Its lease has expired.
-            State::Processing => message.is_due,
-            State::Delivered | State::Dead => false,
-        };
-        let waiting = self
-            .messages
-            .iter()
-            .filter(wants_slot)
-            .filter(|message| !occupants.contains(&message.id));
-        let waiting = waiting.map(|message| message.id.clone());
-        let given = if is_ordered {
-            waiting.take(free).collect()
-        } else {
-            self.choose_for_free_slots(waiting, free, &occupants, retries, pick)
-        };
-        occupants.extend_from_slice(&given);
+    fn plan_ordered(&self, leased: Vec<Id>) -> KeyPlan<Id> {
+        if let Some((first, followers)) = leased.split_first() {
+            return KeyPlan::new(Some(first.clone()), followers.to_vec(), leased);
+        }
+        let is_running = |id: &&Id| self.message(id).is_some_and(KeyMessage::is_running);
+        let mut turns = Vec::from_iter(self.turns.iter().filter(is_running).cloned());
+        // The followers of a run that has ended occupy the key until they are released. None of
+        // them becomes the head, since an earlier one may have been released already.
+        if self.head.is_none() && !turns.is_empty() {
+            return KeyPlan::new(None, turns, leased);
+        }
+        let awaited = self.next_in_order().map(|next| next.id.clone());
+        let head = self.head.clone().or(awaited.clone());
+        turns.retain(|id| head.as_ref() != Some(id));
+        KeyPlan { awaited, ..KeyPlan::new(head, turns, leased) }
+    }
 
-        // Hold the due messages that have no slot.
-        let lacks_slot = |message: &&KeyMessage<Id>| {
-            message.is_due && is_pending_or_processing(message) && !occupants.contains(&message.id)
+    /// Also returns the messages that a later claim could lease at once.
+    fn plan_limited(&self, leased: Vec<Id>, pick: Pick) -> (KeyPlan<Id>, Vec<Id>) {
+        let mut turns = self.occupants();
+        turns.retain(|id| !leased.contains(id));
+        turns.extend_from_slice(&leased);
+        let wants_slot = |message: &KeyMessage<Id>| {
+            message.is_waiting() && (message.is_due || message.state == State::Held)
         };
-        let should_hold = holds_all || is_paused || occupants.is_empty();
-        let held = if should_hold {
-            self.messages.iter().filter(lacks_slot).map(|message| message.id.clone()).collect()
-        } else {
-            Vec::new()
-        };
-
-        let head = if is_ordered {
-            // An ordered key stores its only occupant in `head`, which leaves `turns` empty.
-            occupants.pop()
-        } else if is_blocked {
+        let next = self.choose_for_free_slots(&turns, wants_slot, pick);
+        let mut awaited = None;
+        let head = if self.is_blocked() {
             self.head.clone()
-        } else if is_paused {
-            // With no head, a relay revisits the key when its pause ends.
+        } else if self.is_paused || (!leased.is_empty() && !next.is_empty()) {
             None
+        } else if leased.is_empty() && (turns.is_empty() || !next.is_empty()) {
+            let pending = self.messages.iter().find(|message| message.state == State::Pending);
+            awaited = next.first().cloned().or(pending.map(|message| message.id.clone()));
+            turns.first().cloned().or(awaited.clone())
         } else {
-            self.head_of_limited_key(&occupants)
+            self.head.clone().filter(|head| turns.contains(head)).or(turns.first().cloned())
         };
-        let is_unfinished = |message: &KeyMessage<Id>| {
-            is_pending_or_processing(message) || message.state == State::Held
-        };
-        let is_over = head.is_none() && !is_paused && !self.messages.iter().any(is_unfinished);
-        Arranged { head, turns: occupants, given, held, is_over }
+        (KeyPlan { awaited, ..KeyPlan::new(head, turns, leased) }, next)
     }
 
-    /// Returns a retry that has a slot but hasn't started, and should give the slot to a waiting
-    /// first attempt. That is only the case if all slots are taken, and retries have more than half
-    /// of them.
-    fn retry_to_displace(&self, occupants: &[Id], retries: &[Id]) -> Option<Id> {
-        let is_ready = |message: &KeyMessage<Id>| message.state == State::Pending && message.is_due;
-        let is_waiting_first_attempt = |message: &KeyMessage<Id>| {
-            let is_waiting = is_ready(message) || message.state == State::Held;
-            is_waiting && !retries.contains(&message.id) && !occupants.contains(&message.id)
-        };
-        let mut retries_with_slot = occupants.iter().filter(|id| retries.contains(id));
-        let is_crowded = occupants.len() >= self.slots_max()
-            && retries_with_slot.clone().count() > self.slots_max() / 2;
-        if !is_crowded || !self.messages.iter().any(is_waiting_first_attempt) {
-            return None;
+    /// Returns the message that an ordered key sends next, unless it is running, blocked or paused.
+    /// A message takes its place in the order even before it is due. A head ignores the pause,
+    /// since its own delay is at least as long, and it may be woken as a probe.
+    fn next_in_order(&self) -> Option<&KeyMessage<Id>> {
+        match &self.head {
+            Some(head) => self.message(head).filter(|head| head.is_waiting()),
+            None if self.is_paused => None,
+            None => self.messages.iter().find(|message| message.is_waiting()),
         }
-        retries_with_slot.rfind(|id| self.message(id).is_some_and(is_ready)).cloned()
     }
 
-    /// Picks the messages for a limited key's free slots, oldest first.
+    /// Returns the messages that keep their slot of a limited key. A released one keeps it during
+    /// its delay. One with an expired lease loses it if the key is paused or its breaker is open.
+    fn occupants(&self) -> Vec<Id> {
+        let may_restart = !self.is_paused && self.failures < KEY_FAILURES_MAX;
+        ids(self.listed().filter(|message| match message.state {
+            State::Processing => message.is_running() || may_restart,
+            State::Pending => !message.is_due && self.turns.contains(&message.id),
+            _ => false,
+        }))
+    }
+
+    /// Picks messages for a limited key's free slots, oldest first.
     ///
     /// Retries get at most three quarters of the slots, or half while first attempts are waiting.
     /// If the number of slots is odd, retries get the extra one only if `pick` favors them and the
@@ -165,20 +214,26 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// attempt, since the older messages may be what the target fails on.
     fn choose_for_free_slots(
         &self,
-        waiting: impl Iterator<Item = Id>,
-        free: usize,
         occupants: &[Id],
-        retries: &[Id],
+        is_candidate: impl Fn(&KeyMessage<Id>) -> bool,
         pick: Pick,
     ) -> Vec<Id> {
+        if self.is_paused || self.is_blocked() {
+            return Vec::new();
+        }
+        let free = self.slots_max().saturating_sub(occupants.len());
+        let (occupying, others): (Vec<_>, Vec<_>) =
+            self.messages.iter().partition(|message| occupants.contains(&message.id));
         // Number the messages, so that their order can be restored below.
+        let waiting = others.into_iter().filter(|message| is_candidate(message)).enumerate();
         let (mut waiting_retries, mut first_attempts): (Vec<_>, Vec<_>) =
-            waiting.enumerate().partition(|(_, id)| retries.contains(id));
+            waiting.partition(|(_, message)| message.is_retry);
         if self.failures >= KEY_FAILURES_MAX {
             first_attempts.reverse();
         }
         first_attempts.truncate(free);
-        let running_retries = occupants.iter().filter(|id| retries.contains(id)).count();
+        // An occupant that is due has lost its lease, and so will run as a retry.
+        let running_retries = occupying.iter().filter(|it| it.is_retry || it.is_due).count();
         let retries_get_odd_slot = pick == Pick::OLDEST && self.failures == 0;
         // `RetryShare` is written for a plugin's claims, so treat the key's slots as one claim. It
         // gives the odd slot to retries if `round` is odd.
@@ -194,22 +249,7 @@ impl<Id: Clone + PartialEq> Key<Id> {
         let mut candidates = first_attempts;
         candidates.extend(waiting_retries);
         candidates.sort_unstable_by_key(|(index, _)| *index);
-        candidates.into_iter().take(free).map(|(_, id)| id).collect()
-    }
-
-    /// Returns the messages that keep their slot of a limited key. If the key is paused, messages
-    /// that haven't started lose theirs. If its circuit breaker is open, they do too, except for
-    /// the head, which is the probe.
-    fn remaining_occupants(&self) -> Vec<Id> {
-        let may_start = |id: &Id| {
-            !self.rests && (self.failures < KEY_FAILURES_MAX || self.head.as_ref() == Some(id))
-        };
-        let keeps_slot = |id: &&Id| {
-            let Some(message) = self.message(id) else { return false };
-            let waits_to_start = message.is_due;
-            is_pending_or_processing(message) && (!waits_to_start || may_start(id))
-        };
-        self.turns.iter().filter(keeps_slot).cloned().collect()
+        ids(candidates.into_iter().take(free).map(|(_, message)| message))
     }
 
     /// Returns the key's number of slots, which is one while its circuit breaker is open.
@@ -222,26 +262,26 @@ impl<Id: Clone + PartialEq> Key<Id> {
         }
     }
 
-    /// Returns whether the head became a dead letter while the topic was ordered. It blocks the key
-    /// until an operator acts.
-    fn has_dead_head(&self) -> bool {
-        self.head
-            .as_ref()
-            .and_then(|head| self.message(head))
-            .is_some_and(|head| head.state == State::Dead)
+    /// Returns whether the head of a limited key became a dead letter while the topic was ordered.
+    /// It blocks the key until an operator acts.
+    fn is_blocked(&self) -> bool {
+        self.head.as_ref().is_some_and(|head| self.is_in_state(head, State::Dead))
     }
 
-    /// Returns the `head` to store for a limited key: the current head if it still has a slot, or
-    /// else another message that has one, or else the first pending message.
-    fn head_of_limited_key(&self, occupants: &[Id]) -> Option<Id> {
-        let current = self.head.clone().filter(|head| occupants.contains(head));
-        let first_pending = || {
-            self.messages
-                .iter()
-                .find(|message| message.state == State::Pending)
-                .map(|message| message.id.clone())
-        };
-        current.or_else(|| occupants.first().cloned()).or_else(first_pending)
+    pub fn is_ordered(&self) -> bool {
+        matches!(self.order, Order::ByKey { .. })
+    }
+
+    fn lists(&self, id: &Id) -> bool {
+        self.head.as_ref() == Some(id) || self.turns.contains(id)
+    }
+
+    fn listed(&self) -> impl Iterator<Item = &KeyMessage<Id>> {
+        self.messages.iter().filter(|message| self.lists(&message.id))
+    }
+
+    fn is_in_state(&self, id: &Id, state: State) -> bool {
+        self.message(id).is_some_and(|message| message.state == state)
     }
 
     fn message(&self, id: &Id) -> Option<&KeyMessage<Id>> {
@@ -249,133 +289,43 @@ impl<Id: Clone + PartialEq> Key<Id> {
     }
 }
 
-fn is_pending_or_processing<Id>(message: &KeyMessage<Id>) -> bool {
-    matches!(message.state, State::Pending | State::Processing)
+impl<Id> KeyPlan<Id> {
+    /// Returns a plan that changes no message except the `leased` ones.
+    pub fn new(head: Option<Id>, turns: Vec<Id>, leased: Vec<Id>) -> Self {
+        KeyPlan {
+            head,
+            turns,
+            leased,
+            revoked: Vec::new(),
+            awaited: None,
+            held: Vec::new(),
+            is_over: false,
+        }
+    }
+}
+
+/// Removes messages that have freed their slot from a key's `head` and `turns`, and returns whether
+/// it listed any. The head's `follower` takes over if it is still the first one that is listed.
+pub fn free_key_slots<Id: PartialEq>(
+    head: &mut Option<Id>,
+    turns: &mut Vec<Id>,
+    ended: &[Id],
+    follower: Option<Id>,
+) -> bool {
+    let has_head_ended = head.as_ref().is_some_and(|head| ended.contains(head));
+    let is_limited = head.as_ref().is_some_and(|head| turns.contains(head));
+    let has_turn_ended = turns.iter().any(|id| ended.contains(id));
+    turns.retain(|id| !ended.contains(id));
+    if has_head_ended || (is_limited && has_turn_ended) {
+        *head = follower.filter(|follower| has_head_ended && turns.first() == Some(follower));
+        turns.retain(|id| head.as_ref() != Some(id));
+    }
+    has_head_ended || has_turn_ended
+}
+
+fn ids<'a, Id: Clone + 'a>(messages: impl IntoIterator<Item = &'a KeyMessage<Id>>) -> Vec<Id> {
+    messages.into_iter().map(|message| message.id.clone()).collect()
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::OnDead;
-
-    const ORDERED: Order = Order::ByKey { on_dead: OnDead::Block };
-    const TWO: Order = Order::Limited { per_key: 2 };
-
-    /// A key of messages 1, 2, 3, … in these states, all due.
-    fn key(order: Order, states: &[State]) -> Key<u32> {
-        let messages = (1..)
-            .zip(states)
-            .map(|(id, state)| KeyMessage { id, state: *state, is_due: true })
-            .collect();
-        Key { order, head: None, turns: Vec::new(), rests: false, failures: 0, messages }
-    }
-
-    fn running(mut key: Key<u32>, ids: &[u32]) -> Key<u32> {
-        for message in key.messages.iter_mut().filter(|message| ids.contains(&message.id)) {
-            message.state = State::Processing;
-            message.is_due = false;
-        }
-        key
-    }
-
-    #[test]
-    fn an_ordered_key_has_one_slot_and_a_limited_key_has_per_key() {
-        let waiting = [State::Pending; 3];
-
-        let ordered = key(ORDERED, &waiting).arrange(true);
-        let limited = key(TWO, &waiting).arrange(true);
-
-        assert_eq!((ordered.head, ordered.turns, ordered.held), (Some(1), vec![], vec![2, 3]));
-        assert_eq!((limited.head, limited.turns, limited.held), (Some(1), vec![1, 2], vec![3]));
-    }
-
-    #[test]
-    fn messages_without_a_slot_stay_due_unless_holds_all_is_set() {
-        let key = Key { head: Some(1), ..running(key(ORDERED, &[State::Pending; 2]), &[1]) };
-
-        assert_eq!((key.arrange(false).held, key.arrange(true).held), (vec![], vec![2]));
-    }
-
-    #[test]
-    fn a_message_that_waits_for_a_retry_only_keeps_its_slot_if_the_key_is_ordered() {
-        let mut ordered = key(ORDERED, &[State::Pending, State::Held]);
-        ordered.messages[0].is_due = false;
-        let limited = Key { order: Order::Limited { per_key: 1 }, ..ordered.clone() };
-
-        assert_eq!((ordered.arrange(true).given, limited.arrange(true).given), (vec![1], vec![2]));
-    }
-
-    #[test]
-    fn a_dead_letter_blocks_an_ordered_key_even_after_the_topic_becomes_limited() {
-        for order in [ORDERED, TWO] {
-            let blocked = Key { head: Some(1), ..key(order, &[State::Dead, State::Held]) };
-
-            let arranged = blocked.arrange(true);
-
-            assert_eq!(
-                (arranged.head, arranged.given, arranged.is_over),
-                (Some(1), vec![], false),
-                "{order:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_paused_key_assigns_no_slots_and_frees_the_unused_ones() {
-        let key =
-            Key { turns: vec![1, 2], rests: true, ..running(key(TWO, &[State::Pending; 3]), &[1]) };
-
-        let arranged = key.arrange(false);
-
-        assert_eq!((arranged.head, arranged.turns, arranged.held), (None, vec![1], vec![2, 3]));
-    }
-
-    #[test]
-    fn retries_get_half_of_a_keys_slots_while_first_attempts_wait() {
-        let key = key(Order::Limited { per_key: 4 }, &[State::Held; 7]);
-
-        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4], Pick::OLDEST).given, [1, 2, 5, 6]);
-        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4, 5, 6], Pick::OLDEST).given, [1, 2, 3, 7]);
-        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4, 5, 6, 7], Pick::OLDEST).given, [1, 2, 3]);
-        assert_eq!(key.arrange_with(true, &[6, 7], Pick::OLDEST).given, [1, 2, 3, 4]);
-    }
-
-    #[test]
-    fn a_single_slot_goes_to_either_kind_but_to_a_first_attempt_after_a_failure() {
-        let key =
-            |failures| Key { failures, ..key(Order::Limited { per_key: 1 }, &[State::Held; 2]) };
-        let given = |failures, favors_retries| {
-            key(failures).arrange_with(true, &[1], Pick::Any { favors_retries }).given
-        };
-
-        assert_eq!([given(0, true), given(0, false), given(1, true)], [[1], [2], [2]]);
-    }
-
-    #[test]
-    fn a_retry_that_cannot_start_leaves_its_slot_to_a_first_attempt() {
-        let key = Key { turns: vec![1, 2], ..running(key(TWO, &[State::Pending; 3]), &[2]) };
-
-        let arranged = key.arrange_with(true, &[1, 2], Pick::FirstAttempts);
-
-        assert_eq!((arranged.turns, arranged.held), (vec![2, 3], vec![1]));
-        assert_eq!(key.arrange_with(true, &[1, 2], Pick::OLDEST).turns, [1, 2]);
-        assert_eq!(key.arrange_with(true, &[1], Pick::FirstAttempts).turns, [1, 2]);
-    }
-
-    #[test]
-    fn a_probe_is_the_newest_first_attempt_unless_the_key_is_ordered() {
-        let failing = |order| Key { failures: KEY_FAILURES_MAX, ..key(order, &[State::Held; 4]) };
-
-        assert_eq!(failing(TWO).arrange_with(true, &[1, 4], Pick::OLDEST).given, [3]);
-        assert_eq!(failing(TWO).arrange_with(true, &[1, 2, 3, 4], Pick::OLDEST).given, [1]);
-        assert_eq!(failing(ORDERED).arrange_with(true, &[1, 4], Pick::OLDEST).given, [1]);
-    }
-
-    #[test]
-    fn a_keys_row_can_be_deleted_when_it_has_no_unfinished_messages_and_is_not_paused() {
-        let over = key(ORDERED, &[State::Delivered]);
-
-        assert!(over.arrange(true).is_over);
-        assert!(!Key { rests: true, ..over }.arrange(true).is_over);
-    }
-}
+mod tests;

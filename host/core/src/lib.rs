@@ -61,7 +61,9 @@ pub use catalog::{Catalog, CatalogEntry};
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use cause::{cause_matches, reason_of_quoting_cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
-pub use claim::{Attempt, AttemptRecord, Claim, Lane, Lease, LeaseId, LeaseStatus, Settlement};
+pub use claim::{
+    Attempt, AttemptRecord, Claim, InRun, Lane, Lease, LeaseId, LeaseStatus, RunLimits, Settlement,
+};
 pub use database_url::{
     DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at,
 };
@@ -79,7 +81,7 @@ pub use event_types::EventTypes;
 pub use failure::{Admission, Health};
 pub use follow_up::{Draft, FollowUp};
 pub use key_pause::{Called, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Target, decide_key_pause};
-pub use key_slots::{Arranged, Key, KeyMessage};
+pub use key_slots::{Key, KeyMessage, KeyPlan, free_key_slots};
 pub use limits::{
     ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, LARGE_HEADERS_BYTES,
     MAX_LAPSES_DEFAULT, PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,

@@ -19,7 +19,7 @@ use super::plugin::check_folder;
 use outboxd_config::{Config, OutboxConfig};
 
 /// How long a running relay may still claim after an upgrade. Its last check of the outbox is valid
-/// for a second, and its settles may claim successors a little longer.
+/// for a second, and the settles of 0.7.0 may claim their keys' next messages a little longer.
 const RELAYS_STOP_WITHIN: Duration = Duration::from_secs(2);
 
 /// The upgrades of one run of the command.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{
-    ERROR_BYTES_MAX, KeyPause, KeyPauseCause, LeaseId, MessageId, Order, Settlement, State,
+    ERROR_BYTES_MAX, InRun, KeyPause, KeyPauseCause, LeaseId, MessageId, Order, Settlement, State,
     Transition, safe_text,
 };
 use serde::Serialize;
@@ -60,9 +60,8 @@ pub struct Change {
     pub entry: NewHistoryEntry,
     /// Whether the key's next message may start.
     pub(crate) frees_key: bool,
-    /// Whether the topic is ordered. The next message then gets the slot immediately, unless the
-    /// key is paused.
-    pub(crate) is_ordered: bool,
+    /// The next message of its run, which takes over its slot.
+    pub(crate) follower: Option<MessageId>,
     /// How long the key is paused.
     pub(crate) pause_ms: i64,
     /// Why the key is paused.
@@ -129,8 +128,9 @@ impl Change {
             && reason_and_error.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
         let has_limited_key =
             settlement.has_key && matches!(settlement.order, Order::Limited { .. });
-        let frees_key =
-            settlement.order.frees_key(transition) || (waits_after_failed_call && has_limited_key);
+        let frees_key = settlement.order.frees_key(transition)
+            || (waits_after_failed_call && has_limited_key)
+            || settlement.in_run == InRun::Dropped;
         // `throttled` counts the message's calls that were throttled and used no attempt.
         let is_throttled = waits_after_failed_call && carryover.throttled > 0;
         // The key gets the pause that the core has decided (`rest`). The exception is a released
@@ -159,7 +159,7 @@ impl Change {
             lease_id: settlement.lease_id,
             state,
             frees_key,
-            is_ordered: matches!(settlement.order, Order::ByKey { .. }),
+            follower: settlement.follower(),
             pause_ms: milliseconds(pause.time),
             cause: pause.cause.map(KeyPauseCause::as_str),
             key_failures: pause.failures,
@@ -305,6 +305,15 @@ fn escape_non_ascii(text: &str, chars_max: usize) -> String {
     }
     escaped.truncate(chars_max);
     escaped
+}
+
+/// Whether this settlement frees a slot of its key that no follower takes over, so that a claim may
+/// find something.
+pub fn frees_slot(settlement: &Settlement) -> bool {
+    settlement.order != Order::None
+        && settlement.has_key
+        && settlement.follower().is_none()
+        && settlement.order.frees_key(&settlement.transition)
 }
 
 /// Returns whether a settlement just deletes its message, without pausing its key or counting a

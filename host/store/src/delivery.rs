@@ -1,5 +1,6 @@
 //! The interface through which a relay claims and settles messages.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,20 +8,40 @@ use async_trait::async_trait;
 use outboxd_core::failure::{DelayedMessage, Position, Previous};
 use outboxd_core::{Checkpoint, Claim, Lane, Lease, LeaseStatus, MessageId, Settlement};
 
-pub use crate::successors::{Settled, Successors};
 pub use crate::wake::WakeCause;
 use crate::{ClaimTerms, Due, OutboxError, SleeperPage};
 
 /// The result of a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
+    /// The messages that may start at once.
     pub claims: Vec<(Claim, Previous)>,
+    /// The rest of each run in order, by the ID of its first message. A follower may start only
+    /// once the message before it is saved as delivered. Otherwise it must be released as
+    /// [`outboxd_core::InRun::Dropped`].
+    pub followers: BTreeMap<MessageId, Vec<(Claim, Previous)>>,
     /// Whether another claim may find more. This one came across messages whose keys had no free
     /// slot. They are now held, so the next claim reaches the messages behind them.
     pub more: bool,
     /// The topics with per-key limits whose keys it has searched to their end. In the others, more
     /// messages may be able to start even if it has found too few.
     pub searched_topics: Vec<Arc<str>>,
+    /// Whether a read has ended at its limit of keys.
+    pub may_find_more_keys: bool,
+}
+
+impl Claimed {
+    /// Returns the claims and their followers.
+    pub fn all(&self) -> impl Iterator<Item = &Claim> {
+        self.claims.iter().chain(self.followers.values().flatten()).map(|(claim, _)| claim)
+    }
+
+    pub(crate) fn extend(&mut self, other: Claimed) {
+        self.claims.extend(other.claims);
+        self.followers.extend(other.followers);
+        self.more |= other.more;
+        self.searched_topics.extend(other.searched_topics);
+    }
 }
 
 /// How [`DeliveryStore::live_topics`] reads the table. The two differ only while an open snapshot
@@ -66,7 +87,7 @@ pub trait DeliveryStore: Send + Sync {
     /// Leases due messages, oldest due first. Each lane names a topic, and has the number of
     /// messages to take from it in `slots`. It skips paused topics, and messages that would have
     /// more than `terms.lapses_max` lease expiries. In topics that are ordered or limited by key, a
-    /// message must have one of its key's slots. Each statement takes only one message with
+    /// message gets one of its key's slots with its lease. Each statement takes only one message with
     /// [large headers](outboxd_core::LARGE_HEADERS_BYTES).
     ///
     /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The
@@ -81,23 +102,11 @@ pub trait DeliveryStore: Send + Sync {
 
     /// Writes the transitions whose lease is still held, and reports the others as `Lost`.
     /// `settlements` must not repeat a message or contain `Released`. In an ordered topic, a freed
-    /// slot passes to the key's next message immediately, unless the key is paused.
+    /// slot passes to [`Settlement::follower`].
     ///
     /// The same transaction publishes the follow-ups of delivered messages in order, and deletes
     /// their checkpoints. A permanent error of the follow-ups is `Refused`.
-    ///
-    /// With `successors`, it also claims the messages to which ordered keys' slots have just
-    /// passed. If the database rejects one of them, the settle is `Refused` and must be repeated
-    /// without `successors`.
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError>;
-
-    /// Releases the successors that a settle may have claimed before its response was lost, except
-    /// those whose lease has expired. Returns the number of messages.
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError>;
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Makes messages due again after their delay, without counting the attempt or resetting lease
     /// expiries. Returns the statuses in the order of `released`, which must not repeat a message

@@ -1,21 +1,19 @@
 //! Updates a key's row when one of its attempts ends.
 //!
-//! MySQL, SQLite and the memory store use this code. PostgreSQL implements the same rules in its
-//! settle statements. `key_slots.rs` explains keys and their slots.
+//! MySQL, SQLite and the memory store use this code. PostgreSQL implements the same rules in
+//! `update_keys.sql`. The core's `key_slots.rs` explains keys and their slots.
 
-use outboxd_core::{Key, KeyMessage, Order, State};
-use serde::Serialize;
+use std::collections::HashMap;
+
+use outboxd_core::{MessageId, free_key_slots};
 
 use crate::change::Change;
 
-/// A key's row.
-#[derive(Clone, Debug, Serialize)]
-pub struct StoredKey<Id> {
-    /// `None` means that the key has a free slot. Otherwise, for an ordered key, it is the message
-    /// that has the slot. For a limited key, it is one of its messages, and marks the key as full.
-    pub head: Option<Id>,
-    /// For a limited key, the messages that have a slot. It is named after its column.
-    pub turns: Vec<Id>,
+/// A key's row. [`outboxd_core::Key`] describes `head` and `turns`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredKey {
+    pub head: Option<MessageId>,
+    pub turns: Vec<MessageId>,
     /// The time from which a free slot may be used. If it is in the future, the key is paused until
     /// then. Milliseconds since the epoch.
     pub free_at: i64,
@@ -27,52 +25,43 @@ pub struct StoredKey<Id> {
 
 /// The effect of one message's result on its key.
 #[derive(Clone)]
-pub struct KeyUpdate<Id> {
-    pub id: Id,
-    /// Next state of the message.
-    pub state: State,
-    /// Whether the message has no delay in that state, and so can be given a slot at once.
-    pub is_due: bool,
+pub struct KeyUpdate {
+    pub id: MessageId,
     /// Whether the message frees its slot.
-    pub(crate) frees_slot: bool,
+    frees_slot: bool,
+    /// The next message of its run, which takes over that slot.
+    follower: Option<MessageId>,
     /// How long to pause the key.
-    pub(crate) pause_ms: i64,
+    pause_ms: i64,
     /// Why the key is paused.
-    pub cause: Option<&'static str>,
+    cause: Option<&'static str>,
     /// The new failure count, or `None` if the call did not reach the target.
-    pub failures: Option<u32>,
+    failures: Option<u32>,
 }
 
-impl<Id: PartialEq> StoredKey<Id> {
+pub type KeyUpdates = HashMap<MessageId, KeyUpdate>;
+
+impl StoredKey {
     /// Returns a key that has not assigned any slot yet.
     pub fn new(now: i64) -> Self {
         StoredKey { head: None, turns: Vec::new(), free_at: now, failures: 0, cause: None }
     }
 
-    pub fn has_slot(&self, id: &Id) -> bool {
-        self.head.as_ref() == Some(id) || self.turns.contains(id)
+    /// Returns whether the row can be deleted, unless one of the key's messages is held.
+    pub fn is_unused(&self, now: i64) -> bool {
+        self.head.is_none() && self.turns.is_empty() && self.failures == 0 && self.free_at <= now
     }
 
-    /// Combines the row with its messages, as input for [`Key::arrange`].
-    pub fn to_key(&self, order: Order, now: i64, messages: Vec<KeyMessage<Id>>) -> Key<Id>
-    where
-        Id: Clone,
-    {
-        let head = self.head.clone();
-        let turns = self.turns.clone();
-        let is_paused = self.free_at > now;
-        Key { order, head, turns, rests: is_paused, failures: self.failures, messages }
-    }
-
-    /// Applies the updates together, since one statement can settle several messages of a key.
-    pub fn apply(&mut self, updates: &[&KeyUpdate<Id>], now: i64) {
-        let frees_slot = updates.iter().any(|update| update.frees_slot);
-        if frees_slot {
-            // The key is no longer full, whichever of its messages `head` has named.
-            self.head = None;
-            self.turns
-                .retain(|id| !updates.iter().any(|update| update.frees_slot && update.id == *id));
-        }
+    /// Applies the updates of the messages that have a slot, and returns whether there were any.
+    /// It applies them together, since one statement can settle several messages of a key.
+    pub fn apply(&mut self, updates: &KeyUpdates, now: i64) -> bool {
+        let listed = self.head.iter().chain(&self.turns);
+        let updates = Vec::from_iter(listed.filter_map(|id| updates.get(id)));
+        let freeing = updates.iter().filter(|update| update.frees_slot);
+        let ended = Vec::from_iter(freeing.map(|update| update.id));
+        let follower = updates.iter().find_map(|update| update.follower);
+        let frees_slot = free_key_slots(&mut self.head, &mut self.turns, &ended, follower)
+            && self.head.is_none();
 
         let longest_pause = updates
             .iter()
@@ -97,32 +86,22 @@ impl<Id: PartialEq> StoredKey<Id> {
             Some(0) => 0,
             _ => failures().fold(self.failures, u32::max),
         };
+        !updates.is_empty()
     }
 }
 
-impl<Id> KeyUpdate<Id> {
+impl KeyUpdate {
     /// Returns the update for a discarded message. It frees the slot and leaves the failure count
     /// unchanged.
-    pub fn discarded(id: Id) -> Self {
-        KeyUpdate {
-            id,
-            state: State::Dead,
-            is_due: false,
-            frees_slot: true,
-            pause_ms: 0,
-            cause: None,
-            failures: None,
-        }
+    pub fn discarded(id: MessageId) -> Self {
+        KeyUpdate { id, frees_slot: true, follower: None, pause_ms: 0, cause: None, failures: None }
     }
 
-    pub fn of(id: Id, change: &Change) -> Self {
+    pub fn of(change: &Change) -> Self {
         KeyUpdate {
-            id,
-            // If delivered messages are deleted at once, the change says `deleted`, which is no
-            // `State`.
-            state: State::parse(change.state).unwrap_or(State::Delivered),
-            is_due: change.after_ms <= 0,
+            id: change.id,
             frees_slot: change.frees_key,
+            follower: change.follower,
             pause_ms: change.pause_ms,
             cause: change.cause,
             failures: change.key_failures,

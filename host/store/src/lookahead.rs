@@ -4,24 +4,24 @@
 //! oldest. That window can be full of messages that cannot start, such as the backlog of other keys
 //! or rows that an application has locked. The keys behind them would then starve.
 //!
-//! So some claims also do a lookahead *run* in one topic. A run claims from the window of the
+//! So some claims also do a lookahead *search* in one topic. A search claims from the window of the
 //! newest messages, and moves a *cursor* window by window through the messages in between. One
-//! *pass* of the cursor through the topic may take several runs.
+//! *pass* of the cursor through the topic may take several searches.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::Lane;
-use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::Position;
 use tokio::time::Instant;
 
-use crate::claiming::{ClaimOperations, ClaimedMessage};
-use crate::key_slots::{ArrangeMode, window_size};
+use crate::claiming::{ClaimOperations, claim_window};
+use crate::delivery::Claimed;
+use crate::key_rows::{KeySearch, window_size};
 use crate::{ClaimTerms, OutboxError};
 
-/// The interval between two runs, as a multiple of the last run's duration. So runs that find
+/// The interval between two searches, as a multiple of the last search's duration. So searches that find
 /// nothing hardly slow down deliveries.
 const INTERVAL_FACTOR: u32 = 10;
 /// The factor while claims find nothing, when there are no deliveries to slow down.
@@ -29,7 +29,7 @@ const IDLE_INTERVAL_FACTOR: u32 = 2;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The longest pause of the cursor after a pass that found nothing.
 const CURSOR_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How long the cursor may move in one run. No other topic is claimed meanwhile.
+/// How long the cursor may move in one search. No other topic is claimed meanwhile.
 const CURSOR_TIME_MAX: Duration = Duration::from_millis(20);
 
 /// Where a window starts, counted in due messages from a given position.
@@ -51,22 +51,22 @@ impl Edge {
     }
 }
 
-/// The state that is kept between runs.
+/// The state that is kept between searches.
 #[derive(Default)]
 pub(crate) struct Lookahead {
     /// Whether the last claim left due messages behind in a topic with keys.
     pub(crate) has_backlog: bool,
     /// Whether the last claim found nothing at all.
     pub(crate) is_idle: bool,
-    /// When the last run started, and how long it took.
-    last_run: Option<(Instant, Duration)>,
-    /// The topic of the last run, if that found a message. The next run there doesn't wait for the
+    /// When the last search started, and how long it took.
+    last_search: Option<(Instant, Duration)>,
+    /// The topic of the last search, if that found a message. The next search there doesn't wait for the
     /// interval.
     productive_topic: Option<Arc<str>>,
-    /// Set by a run, so that at most every second claim starts with one.
-    has_just_run: bool,
-    /// Counts the periodic runs, to rotate through the lanes.
-    periodic_runs: usize,
+    /// Set by a search, so that at most every second claim starts with one.
+    has_just_searched: bool,
+    /// Counts the periodic searches, to rotate through the lanes.
+    periodic_searches: usize,
     cursors: HashMap<Arc<str>, Cursor>,
 }
 
@@ -79,76 +79,72 @@ struct Cursor {
     /// Whether the current pass has claimed anything.
     has_claimed: bool,
     paused_until: Option<Instant>,
-    /// Whether the next run moves the cursor before it reads the newest window. This alternates,
+    /// Whether the next search moves the cursor before it reads the newest window. This alternates,
     /// because the newest window might otherwise fill every slot.
     goes_first: bool,
 }
 
 impl Lookahead {
-    /// Returns the lane in which this claim should start with a run, or `None` if no run is due.
-    pub(crate) fn next_lane<'a>(&mut self, lanes: &[&'a Lane]) -> Option<&'a Lane> {
+    /// Returns the lane in which this claim should start with a search, or `None` if no search is due.
+    pub(crate) fn next_lane<'a>(&mut self, lanes: &'a [Lane]) -> Option<&'a Lane> {
         if lanes.is_empty() {
             return None;
         }
-        if self.has_just_run {
-            self.has_just_run = false;
+        if self.has_just_searched {
+            self.has_just_searched = false;
             return None;
         }
         let factor = if self.is_idle { IDLE_INTERVAL_FACTOR } else { INTERVAL_FACTOR };
-        let has_interval_passed = self.last_run.is_none_or(|(started_at, took)| {
+        let has_interval_passed = self.last_search.is_none_or(|(started_at, took)| {
             let interval = (factor * took).max(INTERVAL_MIN);
             started_at.elapsed() >= interval
         });
         if self.has_backlog && has_interval_passed {
-            self.periodic_runs = self.periodic_runs.wrapping_add(1);
-            return Some(lanes[self.periodic_runs % lanes.len()]);
+            self.periodic_searches = self.periodic_searches.wrapping_add(1);
+            return Some(&lanes[self.periodic_searches % lanes.len()]);
         }
-        lanes.iter().copied().find(|lane| Some(&lane.topic) == self.productive_topic.as_ref())
+        lanes.iter().find(|lane| Some(&lane.topic) == self.productive_topic.as_ref())
     }
 }
 
-/// Does one run: claims beyond the lane's oldest window, which begins at `start`. Also returns
-/// whether another claim may find more.
+/// Does one search: claims beyond the lane's oldest window, which begins at `start`.
 pub(crate) async fn claim_ahead(
     store: &impl ClaimOperations,
     lane: &Lane,
     terms: ClaimTerms,
-    mode: ArrangeMode,
     start: Position,
-) -> (Vec<ClaimedMessage>, bool) {
+) -> Claimed {
     let started_at = Instant::now();
     let state = &store.state().lookahead;
     let cursor = state.lock().cursors.remove(&lane.topic).unwrap_or_default();
-    let mut run = Run { store, lane, terms, mode, cursor, claims: Vec::new(), more: false };
+    let mut search = Search { store, lane, terms, cursor, claimed: Claimed::default() };
     // A database error is ignored here, because the claim of the oldest window reports it.
-    let fills_a_window = run.execute(start).await.unwrap_or(false);
+    let fills_a_window = search.execute(start).await.unwrap_or(false);
     let mut state = state.lock();
     // A topic that doesn't fill a window has no messages for a cursor to visit.
     if fills_a_window {
-        state.cursors.insert(lane.topic.clone(), run.cursor);
+        state.cursors.insert(lane.topic.clone(), search.cursor);
     }
-    state.last_run = Some((started_at, started_at.elapsed()));
-    state.has_just_run = true;
-    state.productive_topic = if run.claims.is_empty() { None } else { Some(lane.topic.clone()) };
-    (run.claims, run.more)
+    state.last_search = Some((started_at, started_at.elapsed()));
+    state.has_just_searched = true;
+    state.productive_topic =
+        if search.claimed.claims.is_empty() { None } else { Some(lane.topic.clone()) };
+    search.claimed
 }
 
-struct Run<'a, Store> {
+struct Search<'a, Store> {
     store: &'a Store,
     lane: &'a Lane,
     terms: ClaimTerms,
-    mode: ArrangeMode,
     cursor: Cursor,
-    claims: Vec<ClaimedMessage>,
-    /// Whether another claim may find more.
-    more: bool,
+    claimed: Claimed,
 }
 
-impl<Store: ClaimOperations> Run<'_, Store> {
+impl<Store: ClaimOperations> Search<'_, Store> {
     /// Tries the newest messages and the cursor, until one of them yields a claim. Returns false if
     /// the topic's due messages don't even fill one window.
     async fn execute(&mut self, start: Position) -> Result<bool, OutboxError> {
-        let window_rows = window_size(std::slice::from_ref(self.lane), self.mode);
+        let window_rows = window_size(self.lane);
         let newest_window =
             self.store.window_start(&self.lane.topic, start, Edge::Last(window_rows)).await?;
         let fills_a_window = newest_window.is_some();
@@ -157,11 +153,11 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         if fills_a_window && cursor_goes_first {
             self.advance_cursor(start, window_rows).await?;
         }
-        if self.mode == ArrangeMode::Busy {
+        if self.lane.idle == 0 {
             self.claim_very_newest(start, window_rows).await?;
         }
         if let Some(newest_window) = newest_window
-            && self.claims.is_empty()
+            && self.claimed.claims.is_empty()
         {
             let has_claimed = self.claim_window(newest_window).await?;
             if !has_claimed && !cursor_goes_first {
@@ -182,7 +178,7 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         let claim_size = i64::from(self.lane.slots);
         for narrow_rows in [claim_size, 16 * claim_size] {
             if narrow_rows < window_rows
-                && self.claims.is_empty()
+                && self.claimed.claims.is_empty()
                 && let Some(narrow) = self
                     .store
                     .window_start(&self.lane.topic, start, Edge::Last(narrow_rows))
@@ -228,7 +224,7 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         let cursor = &mut self.cursor;
         cursor.took += started_at.elapsed();
         let is_pass_over = cursor.position.is_none();
-        self.more |= !is_pass_over || cursor.has_claimed;
+        self.claimed.more |= !is_pass_over || cursor.has_claimed;
         if is_pass_over {
             let pause = if cursor.has_claimed {
                 Duration::ZERO
@@ -244,13 +240,12 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         Ok(())
     }
 
-    /// Gives slots to the keys in one window, and returns whether it claimed a message there.
+    /// Returns whether it has claimed a message in this window.
     async fn claim_window(&mut self, start: Position) -> Result<bool, OutboxError> {
-        let lanes = std::slice::from_ref(self.lane);
-        let starts = Starts([(self.lane.topic.clone(), start)].into());
-        let changed_keys = self.store.arrange(lanes, self.mode, self.terms.pick, &starts).await?;
-        self.more |= changed_keys > 0;
-        self.claims = self.store.lease_due(lanes, self.terms, &starts).await?;
-        Ok(!self.claims.is_empty())
+        let keys = KeySearch::new(self.lane.clone(), start);
+        let keys = KeySearch { is_ahead: true, keys_max: keys.window + 1, ..keys };
+        let claimed = claim_window(self.store, vec![keys], self.terms).await?;
+        self.claimed.extend(Claimed { searched_topics: Vec::new(), ..claimed });
+        Ok(!self.claimed.claims.is_empty())
     }
 }

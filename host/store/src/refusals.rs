@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::OutboxError;
+use crate::delivery::Claimed;
 
 /// The minimum interval between log lines. Otherwise a table that rejects every result would flood
 /// the log.
@@ -25,21 +26,21 @@ impl RefusalLog {
         }
     }
 
-    /// Logs and ignores a rejection that occurred while assigning per-key slots. The message stays
-    /// as it is, and others can still be claimed.
+    /// Logs and ignores a rejection that a claim by key couldn't work around. Other topics can still
+    /// be claimed.
     pub(crate) fn ignore_refusal(
         &self,
-        arranged: Result<u64, OutboxError>,
-    ) -> Result<u64, OutboxError> {
-        match arranged {
+        claimed: Result<Claimed, OutboxError>,
+    ) -> Result<Claimed, OutboxError> {
+        match claimed {
             Err(error) if error.is_refused() => {
                 self.log(
                     "the database rejects holding or releasing messages for their keys",
                     &error,
                 );
-                Ok(0)
+                Ok(Claimed::default())
             }
-            arranged => arranged,
+            claimed => claimed,
         }
     }
 

@@ -8,7 +8,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::HistoryEntry;
-use outboxd_core::failure::Previous;
 use outboxd_core::{
     Attempt, Claim, Lane, Lease, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
     Settlement,
@@ -95,16 +94,12 @@ from_row! {
         pub(crate) last_entry: Option<Text>,
         pub(crate) expires_at_ms: Option<i64>,
         pub(crate) now_ms: i64,
-        /// Only claim_by_key.sql returns it.
-        pub(crate) key_failures: i64 = 0,
-        /// Whether a later message of its key waits. Only topics with per-key limits have it.
-        pub(crate) blocks_key: bool = false,
     }
 }
 
 impl ClaimRow {
     /// An attempt after a lease expiry counts as a retry, since a plugin may have been called.
-    pub fn is_first_attempt(&self) -> bool {
+    fn is_first_attempt(&self) -> bool {
         self.is_first && !self.lapsed
     }
 
@@ -140,13 +135,13 @@ impl ClaimRow {
             attempt,
             lapses: count(self.lapses),
             lapsed: self.lapsed,
-            // `finish_claims` sets the order.
+            // `finish_claims` sets the order, and `key_claim.rs` the failures.
             order: Order::None,
-            key_failures: count(self.key_failures),
+            key_failures: 0,
             replay: previous.carryover.replay.clone(),
             expired: self.expired,
         };
-        Ok((claim, Previous { blocks_key: self.blocks_key, ..previous }))
+        Ok((claim, previous))
     }
 }
 
@@ -164,25 +159,7 @@ pub(crate) fn finish_claims(
         claim.order = lane.map_or(Order::None, |lane| lane.order);
     }
     claims.sort_unstable_by_key(|(claim, _)| claim.message.id);
-    ignore_waiting_in_same_claim(&mut claims);
     claims
-}
-
-/// Corrects `blocks_key` for limited keys. A statement sees the other messages that it claims as
-/// still waiting. If nothing waits behind one message of a key, the others block nothing either.
-pub fn ignore_waiting_in_same_claim(claims: &mut [ClaimedMessage]) {
-    let limited_key = |claim: &Claim| {
-        let is_limited = matches!(claim.order, Order::Limited { .. });
-        is_limited.then(|| (claim.message.topic.clone(), claim.message.key.clone()))
-    };
-    let unblocked: HashSet<_> = claims
-        .iter()
-        .filter(|(_, previous)| !previous.blocks_key)
-        .filter_map(|(claim, _)| limited_key(claim))
-        .collect();
-    for (claim, previous) in claims.iter_mut().filter(|(_, previous)| previous.blocks_key) {
-        previous.blocks_key = limited_key(claim).is_none_or(|key| !unblocked.contains(&key));
-    }
 }
 
 from_row! {

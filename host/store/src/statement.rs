@@ -150,7 +150,6 @@ macro_rules! with_common_names {
     ($apply:ident $($arguments:tt)*) => {
         $crate::statement::$apply! {
             $($arguments)*
-            "sql/delivery": release_successors;
             "sql/keys": list_keys key_wait key_backlog rate_limited_topics topics_with_keys skip_key
                 pause_key resume_key;
             "sql/follow_ups": stable_id_sources;

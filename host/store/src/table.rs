@@ -117,8 +117,8 @@ impl Names {
         PARAMETERS.into_iter().for_each(|(slot, _)| names.set_fragment(slot, slot));
         fragments!(names, "postgres/sql/fragments":
             summary_columns endpoint_columns secret_columns not_cancelled next_history set_lease claimed_columns
-            pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
-            snapshot_age blocks_key first_held_back held_back_ms has_large_headers
+            update_keys lease_horizon lane_start from_key_row unfinished_messages failing_since
+            snapshot_age key_message_columns first_held_back held_back_ms has_large_headers
             conditions_are_functions);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
@@ -165,7 +165,7 @@ impl Names {
             .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
             summary_columns endpoint_columns secret_columns not_cancelled last_history_entry failing_since
-            descends_from_ids held_back_ms);
+            descends_from_ids held_back_ms key_message_columns);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
@@ -219,7 +219,7 @@ impl Names {
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
             unfinished_messages failing_since summary_columns endpoint_columns secret_columns not_cancelled
-            next_history set_lease claimed_columns topics_of_copies lease_horizon blocks_key
+            next_history set_lease claimed_columns topics_of_copies lease_horizon key_message_columns
             first_held_back held_back_ms fits_in_memory);
         names.set("row_bytes_max", i64::MAX.to_string());
         fragments!(names, "database/sql/fragments": history_if_few);

@@ -30,12 +30,11 @@ pub trait Shortcuts: DeliveryStore {
         Ok(Claims { claims, more: claimed.more })
     }
 
-    /// Settles without claiming successors.
     async fn settle_only(
         &self,
         settlements: &[Settlement],
     ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        Ok(self.settle(settlements, None).await?.statuses)
+        self.settle(settlements).await
     }
 }
 

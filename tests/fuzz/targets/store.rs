@@ -255,6 +255,7 @@ impl Run {
             order: Order::None,
             has_key: false,
             endpoint: None,
+            in_run: Default::default(),
             rest: Default::default(),
             record,
             follow_ups: vec![],

@@ -36,9 +36,6 @@ pub enum ClaimMode {
     /// Takes more messages than can start at once if the plugin is fast, but then only messages
     /// whose lease has never expired.
     Prefetch,
-    /// Like `Prefetch`, for a settle that also claims its keys' next messages. It has no minimum
-    /// size, because it is cheap however few messages it takes.
-    Successors,
 }
 
 /// An outbox's request to claim a plugin's messages.
@@ -144,9 +141,8 @@ impl Account {
                 *room = room.at_most(tokens);
                 return (tokens == 0).then_some(Bottleneck::Rate);
             }
-            // A single outbox shares with nobody, and successors are claimed only while no other
-            // outbox waits.
-            Account::Outbox if capacity.outbox_count <= 1 || mode == ClaimMode::Successors => {}
+            // A single outbox shares with nobody.
+            Account::Outbox if capacity.outbox_count <= 1 => {}
             Account::Outbox => {
                 *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now)
             }
@@ -316,8 +312,7 @@ fn plugin_room<M>(
             let messages_before_prefetch = plugin.messages() + idle;
             let prefetch = (slots + prefetch_max).saturating_sub(messages_before_prefetch);
             // A prefetch of only a few messages is not worth a claim.
-            let is_large_enough =
-                prefetch >= claim_min(prefetch_max) || mode == ClaimMode::Successors;
+            let is_large_enough = prefetch >= claim_min(prefetch_max);
             let fills_all_slots = messages_before_prefetch >= slots;
             let is_worthwhile = fills_all_slots && is_large_enough;
             Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }

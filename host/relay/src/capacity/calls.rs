@@ -262,10 +262,8 @@ impl<M> Capacity<M> {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
-            // If the batch's settles may claim their keys' next messages (their *successors*), the
-            // outbox need not be woken.
-            let settles_claim_next = plugin.allows_successors(outbox, now);
-            if !settles_claim_next && plugin.has_room_for_claim(now) {
+            // A message of the batch that has no follower wakes the outbox when it finishes.
+            if plugin.followers == 0 && plugin.has_room_for_claim(now) {
                 self.to_wake.push(outbox);
             }
         }
@@ -278,17 +276,16 @@ impl<M> Capacity<M> {
             account.finish(self, slot, finished, now);
         }
         let plugin = self.existing_plugin(&slot.plugin);
-        // The outbox need not be woken if this result's settle will claim the key's next message,
-        // or else wake the outbox itself. After a retry it is always woken, because other retries
-        // may be waiting for that slot.
-        let settle_claims_next = slot.info.may_have_successor
-            && !slot.info.is_retry
+        // The outbox need not be woken if a follower takes the slot, and nothing else waits for it.
+        let outbox = slot.info.outbox;
+        let run_continues = slot.info.has_follower
             && finished == Finished::Called(CallEnd::Success)
-            && plugin.allows_successors(slot.info.outbox, now);
+            && !plugin.outboxes.account(outbox).was_refused;
         if plugin.has_room_for_claim(now) {
+            plugin.outboxes.change(outbox, |account| account.was_refused = false);
             self.wake_waiting(None, now);
-            if !settle_claims_next {
-                self.to_wake.push(slot.info.outbox);
+            if !run_continues {
+                self.to_wake.push(outbox);
             }
         }
     }

@@ -27,8 +27,8 @@ pub struct MessageInfo {
     pub is_retry: bool,
     /// Whether one of its leases has expired, so that it may have crashed a relay.
     pub has_lost_lease: bool,
-    /// Whether its key is ordered, so that its settle may claim the key's next message.
-    pub may_have_successor: bool,
+    /// Whether the next message of its key is already claimed, and starts after it.
+    pub has_follower: bool,
     /// Whether its endpoint is healthy or failing, if it is a copy for a customer endpoint.
     pub endpoint: Option<EndpointStanding>,
 }

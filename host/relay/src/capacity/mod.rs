@@ -13,9 +13,9 @@
 //! Each step goes through all [`accounts`]. An account is one limit together with its current use.
 //! A plugin's health and [`automatic`] concurrency only change the limits of these accounts.
 //!
-//! Two decisions are made outside these steps. [`successors`] decides whether a settle may also
-//! claim messages. [`destinations`] admits the requests of a running call, because only then is it
-//! known where they go.
+//! Two decisions are made outside these steps. [`runs`] decides how many more messages of an
+//! ordered key a claim may lease. [`destinations`] admits the requests of a running call, because
+//! only then is it known where they go.
 
 mod accounts;
 mod automatic;
@@ -29,9 +29,9 @@ mod plugin;
 mod prefetch;
 mod reserve;
 mod retries;
+mod runs;
 mod shared;
 mod status;
-mod successors;
 #[cfg(test)]
 mod tests;
 

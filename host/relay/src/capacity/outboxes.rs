@@ -20,7 +20,7 @@ pub struct Outboxes<M> {
     queues: VecDeque<Queue<M>>,
     /// The outboxes that have due messages and got no slot, in the order of their arrival.
     wait_list: Vec<Waiter>,
-    /// The sum of all accounts. Its `last_claim_size` and `drained_at` have no meaning.
+    /// The sum of all accounts. Its `last_claim_size` and `was_refused` have no meaning.
     pub total: OutboxAccount,
 }
 
@@ -36,9 +36,8 @@ pub struct OutboxAccount {
     /// The number of messages that its latest claim returned. The plugin's account resets it when
     /// it reserves slots for the next claim.
     pub last_claim_size: usize,
-    /// When a claim last found fewer messages than there was room for, which shows that the outbox
-    /// has no backlog. It is cleared when due messages get no slot. [`super::successors`] uses it.
-    pub drained_at: Option<Instant>,
+    /// Whether its due messages got no slot, and it hasn't been woken for one since.
+    pub was_refused: bool,
 }
 
 struct Queue<M> {

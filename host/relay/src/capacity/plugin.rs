@@ -51,7 +51,9 @@ pub(super) struct PluginAccount<M> {
     /// Its batch calls in flight, and their messages.
     pub batch_calls: usize,
     pub batched_messages: usize,
-    last_call_duration: Duration,
+    pub last_call_duration: Option<Duration>,
+    /// Its claimed messages that wait for an earlier one of their key. See [`super::runs`].
+    pub followers: usize,
     /// Limits the slots of failing customer endpoints.
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
@@ -79,7 +81,8 @@ impl<M> PluginAccount<M> {
             batch: None,
             batch_calls: 0,
             batched_messages: 0,
-            last_call_duration: Duration::ZERO,
+            last_call_duration: None,
+            followers: 0,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
             odd_slot: OddSlot::new(now),
@@ -205,7 +208,7 @@ impl<M> PluginAccount<M> {
         let may_prefetch =
             self.limits.batch.is_none() && self.bucket.is_none() && !self.limits.at_most_once;
         let queue_size = if may_prefetch { self.prefetch.queue_size(self.slots(), now) } else { 0 };
-        if self.last_call_duration < FAST_CALL { queue_size } else { 0 }
+        if self.last_call_duration < Some(FAST_CALL) { queue_size } else { 0 }
     }
 
     /// Returns the size of its next claim if it takes batches and finishes them fast, and `None`
@@ -213,7 +216,7 @@ impl<M> PluginAccount<M> {
     /// search for keys that could be unblocked, which would only slow fast batches down.
     pub fn fast_batch_claim_size(&mut self, now: Instant) -> Option<usize> {
         let has_running_retries = self.own_slot_use().retries > 0;
-        if self.last_call_duration >= FAST_CALL
+        if self.last_call_duration >= Some(FAST_CALL)
             || has_running_retries
             || self.limits.shared.is_some()
         {
@@ -322,7 +325,7 @@ impl<M> PluginAccount<M> {
         }
         if finished != Finished::NotCalled {
             self.prefetch.record_call();
-            self.last_call_duration = now - slot.started;
+            self.last_call_duration = Some(now - slot.started);
         }
     }
 }

@@ -51,6 +51,11 @@ impl Prefetch {
         self.message_bytes_max = self.message_bytes_max.max(message_bytes);
     }
 
+    /// Returns the most messages that may wait in memory, however fast the plugin is.
+    pub fn messages_max(&self) -> usize {
+        PREFETCH_MAX.min(PREFETCH_BYTES_MAX / self.message_bytes_max)
+    }
+
     /// Counts a finished call. Messages released without a call don't count.
     pub fn record_call(&mut self) {
         self.calls += 1;
@@ -75,9 +80,8 @@ impl Prefetch {
         if elapsed >= WINDOW || is_fast_start {
             let calls_per_window =
                 self.calls as f64 * (WINDOW.as_secs_f64() / elapsed.as_secs_f64());
-            let messages_max = PREFETCH_MAX.min(PREFETCH_BYTES_MAX / self.message_bytes_max);
             self.previous = self.latest;
-            self.latest = (calls_per_window as usize).min(messages_max);
+            self.latest = (calls_per_window as usize).min(self.messages_max());
             // Another large payload may follow, so the largest size is forgotten only slowly.
             // Losing 1/200 per measurement halves it in about seven seconds.
             let decayed = self.message_bytes_max - self.message_bytes_max.div_ceil(200);

@@ -10,8 +10,7 @@
 //!
 //! A fast plugin *prefetches*: it claims more messages than it has free slots. If a relay has
 //! several outboxes, one that gets no slot joins the plugin's *wait list*, and is woken when it is
-//! next. A *shared limit* is one that applies to all relays together. A *successor* is the next
-//! message of an ordered key, which a settle may claim without going through [`Capacity::reserve`].
+//! next. A *shared limit* is one that applies to all relays together.
 //!
 //! [`Room`] and [`Reservation`] count messages, while `calls_max` and the relay's slots count
 //! calls. The numbers differ because a batch of messages is one call, and a prefetched message is
@@ -19,23 +18,24 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::{Bottleneck, PluginLimits};
-use outboxd_core::{Lane, Order};
+use outboxd_core::{Lane, Order, RunLimits};
 
 use super::accounts::{Account, ClaimMode, Room, RoomRequest, has_backlog};
 use super::calls::{Capacity, earlier};
 use super::message::OutboxId;
 use super::prefetch::PREFETCH_MAX;
 use super::retries::RetryAllowance;
-use super::successors::SUCCESSORS_ALLOWED_FOR;
 
 /// A plugin's due topics in one outbox, oldest due first.
 pub struct Demand {
     pub plugin: Arc<str>,
     pub limits: PluginLimits,
     pub topics: Vec<(Arc<str>, Order)>,
+    /// How long the outbox takes to save a result, or `None` if the plugin must get no runs.
+    pub time_between_followers: Option<Duration>,
 }
 
 /// What an outbox may claim now, and what its other due messages wait for.
@@ -44,8 +44,7 @@ pub struct ClaimPlan {
     pub reservations: Vec<Reservation>,
     /// Whether it takes more of a plugin's messages than can run at once.
     pub prefetches: bool,
-    /// When to plan again even if nothing else happens: when a rate limit has its next token, or
-    /// when a plugin with fast batches needs its next claim.
+    /// When to plan again even if nothing else happens: when a rate limit has its next token.
     pub claim_again_at: Option<Instant>,
     /// Whether a plugin with due messages has a shared limit that is available.
     pub has_shared_limit: bool,
@@ -67,9 +66,10 @@ pub struct Reservation {
     /// The most messages to claim, including prefetched ones.
     pub slots: usize,
     /// How many of those messages have an idle slot, and so could start immediately. If the store
-    /// finds fewer than this in a topic that is ordered or limited by key, it makes an extra search
-    /// for keys that it can unblock.
+    /// finds fewer than this in a topic that is ordered or limited by key, it holds the messages
+    /// that can't start.
     pub idle: usize,
+    pub runs: RunLimits,
     pub retries: RetryAllowance,
 }
 
@@ -79,10 +79,15 @@ impl Reservation {
     pub fn lanes(&self, topics: &[(Arc<str>, Order)], slots: usize, taken: usize) -> Vec<Lane> {
         let idle = self.idle.saturating_sub(taken).min(slots);
         let shares = split(slots, topics.len()).zip(split(idle, topics.len()));
+        let followers = self.runs.followers / topics.len().clamp(1, slots.max(1)) as u32;
         let mut lanes = Vec::new();
         for ((topic, order), (slots, idle)) in topics.iter().zip(shares) {
             if slots > 0 {
-                lanes.push(Lane { topic: topic.clone(), slots, idle, order: *order });
+                let runs = match order {
+                    Order::ByKey { .. } => RunLimits { followers, ..self.runs },
+                    Order::None | Order::Limited { .. } => RunLimits::default(),
+                };
+                lanes.push(Lane { topic: topic.clone(), slots, idle, order: *order, runs });
             }
         }
         lanes
@@ -122,7 +127,8 @@ impl<M> Capacity<M> {
         }
 
         let mut plan = ClaimPlan::default();
-        for Demand { plugin: name, topics, .. } in self.in_claim_order(due) {
+        for Demand { plugin: name, topics, time_between_followers, .. } in self.in_claim_order(due)
+        {
             // 1. Find out how many messages the plugin has room for.
             let (mut room, bottleneck) =
                 self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
@@ -174,7 +180,7 @@ impl<M> Capacity<M> {
             if !has_room {
                 let is_relay_full = bottleneck == Bottleneck::Relay;
                 plugin.last_refusal = Some((now, bottleneck));
-                self.forbid_successors(outbox, &name, is_relay_full);
+                self.note_refusal(outbox, &name, is_relay_full);
                 continue;
             }
 
@@ -187,14 +193,10 @@ impl<M> Capacity<M> {
             // Only a plugin with batches can start more messages at once than it has slots.
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
             if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
-                // The plugin's batches deliver as fast as a plugin that prefetches. The store's
-                // extra search for keys (see `Reservation::idle`) would only slow them down.
-                // Counting all messages as prefetched, and none as idle, turns that search off.
+                // The plugin's batches deliver as fast as a plugin that prefetches. Holding
+                // messages (see `Reservation::idle`) would only slow them down. Counting all
+                // messages as prefetched, and none as idle, turns that off.
                 room = Room { idle: 0, prefetch: room.total().min(claim_size) };
-                // Settles may claim successors only for a while after a claim. The next claim has
-                // to end before that time is over.
-                plan.claim_again_at =
-                    earlier(plan.claim_again_at, Some(now + SUCCESSORS_ALLOWED_FOR / 2));
             }
             let retries = plugin.reserve(outbox, room.total(), now);
             plan.reservations.push(Reservation {
@@ -202,6 +204,8 @@ impl<M> Capacity<M> {
                 topics,
                 slots: room.total(),
                 idle: room.idle,
+                runs: time_between_followers
+                    .map_or_else(RunLimits::default, |time| plugin.run_limits(room.total(), time)),
                 retries,
             });
         }
@@ -226,22 +230,9 @@ impl<M> Capacity<M> {
         due.into_iter().map(|(_, demand)| demand).collect()
     }
 
-    /// Stops the outbox's settles from claiming their keys' next messages (see
-    /// [`super::successors`]), which would take the slots that `waiting_plugin` waits for. If the
-    /// relay is full, that applies to the successors of every plugin.
-    fn forbid_successors(&mut self, outbox: OutboxId, waiting_plugin: &str, is_relay_full: bool) {
-        for (name, plugin) in &mut self.plugins {
-            if is_relay_full || **name == *waiting_plugin {
-                // Successors are allowed only shortly after `drained_at`, when a claim last found
-                // fewer messages than there was room for.
-                plugin.outboxes.change(outbox, |account| account.drained_at = None);
-            }
-        }
-    }
-
     /// Returns how many of a plugin's messages an outbox may claim within all limits (*accounts*).
     /// The bottleneck is meaningful only if that is none, and then says why.
-    pub(super) fn room(&mut self, request: &RoomRequest) -> (Room, Bottleneck) {
+    fn room(&mut self, request: &RoomRequest) -> (Room, Bottleneck) {
         let mut room = Room { idle: request.calls_max, prefetch: PREFETCH_MAX };
         let mut bottleneck = None;
         for account in Account::ALL {

@@ -46,7 +46,12 @@ impl Relay {
     /// Plans a claim for three due topics, and gives up its reservation again.
     fn plan(&mut self, plugin: &str, mode: ClaimMode) -> ClaimPlan {
         let topics = ["a", "b", "c"].map(|topic| (topic.into(), Order::None)).into();
-        let demand = Demand { plugin: plugin.into(), limits: self.limits.clone(), topics };
+        let demand = Demand {
+            plugin: plugin.into(),
+            limits: self.limits.clone(),
+            topics,
+            time_between_followers: Some(Duration::ZERO),
+        };
         let plan = self.capacity.reserve(0, None, vec![demand], usize::MAX, mode, self.now);
         self.capacity.end_reservation(0, self.now);
         plan
@@ -123,18 +128,23 @@ fn waiting_for_memory_is_not_taken_for_the_targets_latency() {
 }
 
 #[test]
-fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wait() {
-    let wakes = |is_retry, end, meanwhile: fn(&mut Relay)| {
+fn a_call_with_a_follower_wakes_the_outbox_only_if_others_may_wait() {
+    let wakes = |end, meanwhile: fn(&mut Relay)| {
         let mut relay = Relay::new(3, 2, 16);
         relay.add("other", 1, false);
         let topics = vec![("a".into(), Order::None)];
-        let demand = Demand { plugin: "shop".into(), limits: relay.limits.clone(), topics };
+        let demand = Demand {
+            plugin: "shop".into(),
+            limits: relay.limits.clone(),
+            topics,
+            time_between_followers: Some(Duration::ZERO),
+        };
         relay.capacity.reserve(0, None, vec![demand], usize::MAX, ClaimMode::Prefetch, relay.now);
-        relay.add("shop", 1, is_retry);
-        relay.capacity.end_claim(0, &["shop".into()], relay.now);
+        relay.add("shop", 1, false);
+        relay.capacity.end_reservation(0, relay.now);
         meanwhile(&mut relay);
         relay.running.swap(0, 1);
-        relay.running[0].slot.info.may_have_successor = true;
+        relay.running[0].slot.info.has_follower = true;
         relay.finish(Finished::Called(end));
         !relay.capacity.to_wake.is_empty()
     };
@@ -143,14 +153,9 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
         assert_eq!(relay.claimable("other"), 0);
     };
 
-    assert!(!wakes(false, CallEnd::Success, |_| {}));
-    assert!(wakes(true, CallEnd::Success, |_| {}), "a retry");
-    assert!(wakes(false, CallEnd::Other, |_| {}), "a failure");
-    assert!(wakes(false, CallEnd::Success, |relay| relay.now += 250 * MS), "the last claim is old");
-    assert!(
-        wakes(false, CallEnd::Success, fill_relay),
-        "another plugin waits for the relay's slots"
-    );
+    assert!(!wakes(CallEnd::Success, |_| {}));
+    assert!(wakes(CallEnd::Other, |_| {}), "a failure");
+    assert!(wakes(CallEnd::Success, fill_relay), "another plugin waits for the relay's slots");
 }
 
 #[test]
@@ -215,16 +220,20 @@ fn nothing_is_claimed_for_batch_calls_that_have_started() {
 }
 
 #[test]
-fn the_results_of_a_batch_may_claim_as_many_successors_as_its_free_calls_take() {
+fn a_run_is_as_long_as_its_calls_and_saves_take_400_ms() {
+    const MS: Duration = Duration::from_millis(1);
     let mut relay = Relay::new(64, 1, 2);
-    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
-    relay.add("rows", 500, false);
-    relay.capacity.end_claim(0, &["rows".into()], relay.now);
+    relay.add("shop", 1, false);
+    let plugin = relay.capacity.existing_plugin("shop");
+    let mut followers = |call_time, save_time| {
+        plugin.last_call_duration = call_time;
+        plugin.run_limits(2, save_time).followers_per_key
+    };
 
-    let admits =
-        [500, 501].map(|count| relay.capacity.admits_successors(0, "rows", count, relay.now));
-
-    assert_eq!(admits, [true, false]);
+    assert_eq!(followers(None, MS), 0);
+    assert_eq!(followers(Some(MS), MS), 49);
+    assert_eq!(followers(Some(10 * MS), 29 * MS), 9);
+    assert_eq!(followers(Some(300 * MS), MS), 0);
 }
 
 #[test]

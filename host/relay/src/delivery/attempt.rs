@@ -24,7 +24,7 @@ use outboxd_core::failure::{
 };
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, CopyTopic, Jitter, Lease, Order, Outcome, Reason,
+    Attempt, AttemptRecord, Blame, Claim, CopyTopic, InRun, Jitter, Lease, Order, Outcome, Reason,
     RetryPolicy, Settlement, Target, Transition, admit, in_doubt, why_not_sent,
 };
 use outboxd_store::delivery::DeliveryStore;
@@ -45,6 +45,7 @@ use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
 use super::result_batch::{CountedIn, PendingResult, Resources, Urgency};
 use super::results::{LINGER, Results};
+use super::runs::Run;
 use super::slots::{OutboxSlots, Worker};
 use super::waker::{Waker, ahead_of_backlog};
 use crate::capacity::Finished;
@@ -60,7 +61,7 @@ pub const STOPPED_ERROR: &str = "the relay stopped before the attempt started";
 pub type DrawJitter = Arc<dyn Fn() -> Jitter + Send + Sync>;
 
 /// Everything that the attempts of one outbox share. Its methods for queueing messages are in
-/// `workers.rs`, `successors.rs` and `queue_place.rs`.
+/// `workers.rs`, `runs.rs` and `queue_place.rs`.
 pub struct Attempts {
     /// The outbox's name, if the relay has several.
     pub outbox: Option<Arc<str>>,
@@ -74,6 +75,8 @@ pub struct Attempts {
     pub leases: Arc<Leases>,
     pub results: Results,
     pub follow_ups: FollowUpBuffer,
+    /// The followers whose turn has just come, until they are queued.
+    pub advanced: Mutex<Vec<LeasedMessage>>,
     /// Counts the failures in a row for each target and plugin, across all outboxes.
     pub outages: Arc<Mutex<Outages>>,
     /// Makes waiting messages due early, for example when their target has recovered.
@@ -356,6 +359,8 @@ impl Attempts {
             lease,
             suspect_permit,
             claimed_together,
+            run,
+            in_run,
             _running,
             ..
         } = leased;
@@ -370,8 +375,10 @@ impl Attempts {
             return;
         }
         // `rest` is the pause of the message's key, and `wait` is set if it will be tried again.
-        let (Conclusion { transition, rest, wait }, carryover) =
-            self.decide_next_state(&claim, &previous, attempt, &report, requested_at);
+        let (Conclusion { transition, rest, wait }, carryover, would_flood_log) =
+            self.decide_next_state(&claim, &previous, attempt, &report);
+        let would_flood_log = would_flood_log || in_run == InRun::Dropped;
+        log_transition(&claim, &transition, requested_at, would_flood_log);
         let AttemptReport {
             result,
             took,
@@ -422,8 +429,9 @@ impl Attempts {
             clues: result.clues,
         };
 
-        let settlement = Settlement {
+        let mut settlement = Settlement {
             lease_id,
+            in_run,
             rest,
             record,
             follow_ups,
@@ -438,6 +446,10 @@ impl Attempts {
         };
 
         // Collect what the result keeps until it is written.
+        let run = run.filter(|_| settlement.continues_run());
+        if let Some(follower) = run.as_ref().and_then(|run| run.next_follower()) {
+            settlement.in_run = InRun::Followed(follower);
+        }
         if settlement.published().is_empty() {
             follow_up_space = None;
         }
@@ -460,6 +472,7 @@ impl Attempts {
             give_up_at: trusted_until + self.settle_grace,
             counted_in,
             blocks_key,
+            run: run.map(|run| run as _),
             _suspect_permit: suspect_permit,
             publishing,
         };
@@ -485,15 +498,15 @@ impl Attempts {
         self.results.submit(result);
     }
 
-    /// Decides and logs the message's next state. Also returns what its next attempt has to know.
+    /// Decides the message's next state. Also returns what its next attempt has to know, and whether
+    /// logging each such result would flood the log.
     fn decide_next_state(
         &self,
         claim: &Claim,
         previous: &Previous,
         attempt: Attempt,
         report: &AttemptReport,
-        requested_at: Instant,
-    ) -> (Conclusion, Carryover) {
+    ) -> (Conclusion, Carryover, bool) {
         let result = &report.result;
 
         // A message that has only waited so far has not been failing for that time.
@@ -548,8 +561,7 @@ impl Attempts {
         {
             *after = Duration::ZERO;
         }
-        log_transition(claim, &conclusion.transition, requested_at, would_flood_log);
-        (conclusion, carryover)
+        (conclusion, carryover, would_flood_log)
     }
 
     /// Returns how many of this outbox's messages are queued for the worker's plugin. `worker` is
@@ -582,6 +594,9 @@ pub struct LeasedMessage {
     pub joining: Option<TaskTrackerToken>,
     /// Counts the messages of its claim and its plugin that have no result yet.
     pub claimed_together: Option<TaskTrackerToken>,
+    /// The later messages of its key that were claimed with it, once it is the first of them.
+    pub run: Option<Arc<Run>>,
+    pub in_run: InRun,
     /// Keeps it counted in [`Attempts::running`].
     pub _running: TaskTrackerToken,
 }

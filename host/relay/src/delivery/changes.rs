@@ -4,8 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, FollowUp, Settlement, Transition};
+use outboxd_core::{FollowUp, InRun, Settlement, Transition};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -24,11 +23,14 @@ pub struct Changes {
     /// message of a key. Each has the earliest time at which one can start.
     unblocked: Mutex<HashMap<Arc<str>, Instant>>,
     has_unblocked: Notify,
+    /// How long the last write of results took, which limits the length of runs.
+    pub save_time: Mutex<Duration>,
 }
 
 impl Changes {
-    /// Records a batch that was written, and has claimed these successors.
-    pub fn record(&self, batch: &ResultBatch, successors: &[(Claim, Previous)]) {
+    /// Records a batch that was written. `are_followed` says for each result whether its run
+    /// continues.
+    pub fn record(&self, batch: &ResultBatch, are_followed: impl Iterator<Item = bool>) {
         if batch.settlements.iter().any(schedules_work) {
             self.due_time.notify_one();
         }
@@ -40,7 +42,7 @@ impl Changes {
             .collect();
         let now = Instant::now();
         let published = topics.into_iter().map(|topic| (topic, Duration::ZERO));
-        for (topic, after) in published.chain(freed_keys(batch, successors)) {
+        for (topic, after) in published.chain(freed_keys(batch, are_followed)) {
             let mut unblocked = self.unblocked.lock();
             let at = unblocked.entry(topic.into()).or_insert(now + after);
             *at = (now + after).min(*at);
@@ -84,21 +86,15 @@ fn topic_if_due_now(follow_up: &FollowUp) -> Option<&str> {
     }
 }
 
-/// Returns the topics in which more keys with waiting messages were freed than successors claimed.
-/// Each comes with the shortest pause of those keys.
-fn freed_keys<'a>(
-    batch: &'a ResultBatch,
-    successors: &[(Claim, Previous)],
-) -> impl Iterator<Item = (&'a str, Duration)> {
-    let mut pauses: HashMap<&str, Vec<Duration>> = HashMap::new();
-    for (settlement, resources) in batch.settlements.iter().zip(&batch.resources) {
-        if resources.blocks_key && settlement.order.frees_key(&settlement.transition) {
-            pauses.entry(&settlement.topic).or_default().push(settlement.rest.time);
-        }
-    }
-    // A topic has successors only if none of its keys was paused.
-    for (successor, _) in successors {
-        pauses.get_mut(&*successor.message.topic).and_then(Vec::pop);
-    }
-    pauses.into_iter().filter_map(|(topic, pauses)| Some((topic, pauses.into_iter().min()?)))
+/// Returns the topic and the pause of each key that was freed, and has waiting messages.
+fn freed_keys(
+    batch: &ResultBatch,
+    are_followed: impl Iterator<Item = bool>,
+) -> impl Iterator<Item = (&str, Duration)> {
+    let results = batch.settlements.iter().zip(&batch.resources).zip(are_followed);
+    results.filter_map(|((settlement, resources), is_followed)| {
+        let frees_key = resources.blocks_key && settlement.order.frees_key(&settlement.transition);
+        let is_free = (frees_key && !is_followed) || settlement.in_run == InRun::Dropped;
+        is_free.then_some((&*settlement.topic, settlement.rest.time))
+    })
 }

@@ -14,12 +14,12 @@
 //! No index leads to first attempts, because every producer would pay for it. So a search reads
 //! every due retry. Those are normally few, because the waker makes retries due at a limited rate.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::failure::{Pick, Previous, RetryShare};
-use outboxd_core::{Claim, Lane, Order};
+use outboxd_core::{Claim, Lane, MessageId, Order, RunLimits};
 use outboxd_store::delivery::{Claimed, DeliveryStore};
 use outboxd_store::{ClaimTerms, OutboxError};
 use tokio::time::Instant;
@@ -54,8 +54,8 @@ pub struct ClaimOutcome {
     pub claims: Vec<(Claim, Previous)>,
     /// Whether another claim may find more, because this one has changed keys.
     pub may_find_more: bool,
-    /// The plugins for which it found too few messages to fill their reserved slots.
-    pub drained_plugins: Vec<Arc<str>>,
+    /// See [`Claimed::followers`].
+    pub followers: BTreeMap<MessageId, Vec<(Claim, Previous)>>,
     /// The topics in which nothing else could start. Unlike a drained topic with keys, such a topic
     /// was searched to its end.
     pub exhausted_topics: HashSet<Arc<str>>,
@@ -124,11 +124,7 @@ impl Claimer {
         }
         progress.claim_more(store, lanes, terms).await?;
 
-        let unfilled = reservations
-            .iter()
-            .filter(|reservation| progress.count(reservation) < reservation.slots);
-        let drained_plugins = unfilled.map(|reservation| reservation.plugin.clone()).collect();
-        Ok(ClaimOutcome { drained_plugins, ..progress.outcome })
+        Ok(progress.outcome)
     }
 
     /// Returns how many of a plugin's messages may be retries.
@@ -208,7 +204,12 @@ impl ClaimProgress {
             .take(slots)
             .cloned()
             .collect();
-        reservation.lanes(&topics, slots, count)
+        let mut lanes = reservation.lanes(&topics, slots, count);
+        // The reservation's followers are for the whole claim.
+        if !self.outcome.followers.is_empty() {
+            lanes.iter_mut().for_each(|lane| lane.runs = RunLimits::default());
+        }
+        lanes
     }
 
     /// Runs one claim statement, and adds its messages.
@@ -221,13 +222,14 @@ impl ClaimProgress {
         if lanes.is_empty() {
             return Ok(());
         }
-        let Claimed { mut claims, more, searched_topics } = match store.claim(&lanes, terms).await {
-            Ok(claimed) => claimed,
-            Err(error) if self.outcome.claims.is_empty() => return Err(error),
-            // Earlier statements have leased messages, which must not be dropped because of this
-            // error.
-            Err(_) => Claimed::default(),
-        };
+        let Claimed { mut claims, followers, more, searched_topics, .. } =
+            match store.claim(&lanes, terms).await {
+                Ok(claimed) => claimed,
+                Err(error) if self.outcome.claims.is_empty() => return Err(error),
+                // Earlier statements have leased messages, which must not be dropped because of this
+                // error.
+                Err(_) => Claimed::default(),
+            };
         let may_have_left_some = claims.iter().any(|(claim, _)| claim.message.has_large_headers());
         for Lane { topic, slots, order, .. } in lanes {
             let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
@@ -241,6 +243,7 @@ impl ClaimProgress {
             *self.by_topic.entry(topic).or_default() += found;
         }
         self.outcome.claims.append(&mut claims);
+        self.outcome.followers.extend(followers);
         self.outcome.may_find_more |= more;
         Ok(())
     }

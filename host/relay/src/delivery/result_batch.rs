@@ -3,10 +3,11 @@
 //! These batches are unrelated to the batches of messages that some plugins take.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use outboxd_core::{Lease, Settlement, Transition};
+use outboxd_core::{Lease, LeaseStatus, Settlement, Transition};
 use outboxd_store::OutboxError;
-use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
+use outboxd_store::delivery::DeliveryStore;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -51,12 +52,24 @@ pub struct Resources {
     pub counted_in: CountedIn,
     /// Whether messages wait for the slot that it has of its key.
     pub blocks_key: bool,
+    /// The followers that wait for it to be written.
+    pub run: Option<Arc<dyn WaitingRun>>,
     /// Messages that may have crashed a relay run one at a time, with this permit. The next one may
     /// kill this relay, so it must not start before this result is written.
     pub _suspect_permit: Option<OwnedSemaphorePermit>,
     /// If the result has follow-ups, their buffer space and what it takes to fail the attempt if
     /// the database rejects them.
     pub publishing: Option<Publishing>,
+}
+
+/// The rest of a run (`runs.rs`). Dropping it releases its followers.
+pub trait WaitingRun: Send + Sync {
+    /// Sets the next follower aside, which then owns the run. Returns false if none is left.
+    fn advance(self: Arc<Self>) -> bool;
+
+    /// Queues the followers that all runs of the outbox have set aside. They are queued together,
+    /// so that they can share a batch.
+    fn queue_advanced(&self);
 }
 
 /// The limit that an unwritten result counts against. It starts in the result buffer, which stops
@@ -116,15 +129,10 @@ impl ResultBatch {
             .map(|settlement| Lease { id: settlement.id, lease_id: settlement.lease_id })
     }
 
-    /// With `successors`, a settle also claims the next messages of its ordered keys.
-    pub async fn write(
-        &self,
-        store: &dyn DeliveryStore,
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    pub async fn write(&self, store: &dyn DeliveryStore) -> Result<Vec<LeaseStatus>, OutboxError> {
         match self.statement {
-            Statement::Settle => store.settle(&self.settlements, successors).await,
-            Statement::Release => store.release(&self.settlements).await.map(Settled::from),
+            Statement::Settle => store.settle(&self.settlements).await,
+            Statement::Release => store.release(&self.settlements).await,
         }
     }
 

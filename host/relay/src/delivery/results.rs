@@ -26,7 +26,7 @@ use super::locked::LockedBacklog;
 use super::result_batch::{PendingResult, ResultBatch, Statement, Urgency};
 use super::rounds::Round;
 use super::stall::Stall;
-use super::writer::{RetryTerms, SuccessorClaim, Writer};
+use super::writer::{RetryTerms, Writer};
 
 /// The most results in one statement.
 const BATCH_MAX: usize = 500;
@@ -214,15 +214,7 @@ impl Batcher {
     /// Writes results until every [`Results`] is dropped.
     ///
     /// The leases of results that wait for a lock are renewed until `end` is cancelled.
-    /// `successor_claim_for` decides whether a batch's settle also claims the next
-    /// messages of its ordered keys.
-    pub async fn run(
-        self,
-        terms: RetryTerms,
-        reports: Reports,
-        end: CancellationToken,
-        successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
-    ) {
+    pub async fn run(self, terms: RetryTerms, reports: Reports, end: CancellationToken) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
         let writer = |doing| {
             Writer::new(
@@ -238,8 +230,8 @@ impl Batcher {
             Isolator::new(writer("settling locked rows"), self.locked.clone(), terms.lease, end);
         let (to_isolator, failed_batches) = mpsc::unbounded_channel();
         tokio::join!(
-            self.plain.write_all(writer("settling"), to_isolator.clone(), &successor_claim_for),
-            self.publishing.write_all(writer("settling"), to_isolator, &successor_claim_for),
+            self.plain.write_all(writer("settling"), to_isolator.clone()),
+            self.publishing.write_all(writer("settling"), to_isolator),
             isolator.run(failed_batches)
         );
     }
@@ -252,7 +244,6 @@ impl Queue {
         mut self,
         mut writer: Writer,
         to_isolator: mpsc::UnboundedSender<ResultBatch>,
-        successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let mut ready = Vec::new();
         while let Some(first) = self.results.recv().await {
@@ -261,11 +252,7 @@ impl Queue {
             // This repeats only if a message has several results, which need separate statements.
             while !ready.is_empty() {
                 for batch in take_batches(&mut ready) {
-                    let failed = match successor_claim_for(&batch) {
-                        Some(claim) => writer.write_and_claim(batch, claim).await,
-                        None => writer.write(batch).await,
-                    };
-                    if let Some(failed) = failed {
+                    if let Some(failed) = writer.write(batch).await {
                         // The receiver outlives this loop.
                         let _ = to_isolator.send(failed);
                     }
@@ -383,7 +370,7 @@ mod tests {
         let started_at = Instant::now();
         results.set_round(Some(Round { started_at, interval: ROUND }));
         results.submit(delivered(&results, ROUTINE).await);
-        tokio::spawn(batcher.run(terms(), Reports::default(), CancellationToken::new(), |_| None));
+        tokio::spawn(batcher.run(terms(), Reports::default(), CancellationToken::new()));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
@@ -419,12 +406,7 @@ mod tests {
                 ..delivered(&results, Urgency::IMMEDIATE).await
             });
             let started = Instant::now();
-            tokio::spawn(batcher.run(
-                terms(),
-                Reports::default(),
-                CancellationToken::new(),
-                |_| None,
-            ));
+            tokio::spawn(batcher.run(terms(), Reports::default(), CancellationToken::new()));
 
             results.wait_until_written().await;
 
@@ -439,7 +421,7 @@ mod tests {
         let permits = results.permits.clone();
 
         drop(results);
-        batcher.run(terms(), Reports::default(), CancellationToken::new(), |_| None).await;
+        batcher.run(terms(), Reports::default(), CancellationToken::new()).await;
 
         assert_eq!(permits.available_permits(), 100);
     }
@@ -460,6 +442,7 @@ mod tests {
             give_up_at,
             counted_in,
             blocks_key: false,
+            run: None,
             _suspect_permit: None,
             publishing: None,
         };

@@ -6,15 +6,15 @@
 //! A *crash suspect* is a message that will be dead-lettered if its lease expires once more. It may
 //! be what crashes relays, so a relay runs only one suspect at a time.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 
 use outboxd_base::plugins::Route;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement,
-    Transition,
+    Admission, Claim, CopyTopic, EndpointStanding, InRun, MessageId, Outcome, Reason, RetryPolicy,
+    Settlement, Transition,
 };
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -27,15 +27,14 @@ use super::slots::{Runnable, Worker};
 use crate::capacity::{Finished, MessageInfo, Released};
 
 impl Attempts {
-    /// Queues the messages of a claim, and starts those that have a slot. `drained` are the plugins
-    /// for which the claim found fewer messages than it could take. `requested_at` is when the
+    /// Queues the messages of a claim, and starts those that have a slot. `requested_at` is when the
     /// claim was sent to the database, from which its leases are timed.
     ///
     /// At most one crash suspect starts, and only after the other suspects have been released.
     pub async fn start(
         self: &Arc<Self>,
         claims: Vec<(Claim, Previous)>,
-        drained: &[Arc<str>],
+        followers: BTreeMap<MessageId, Vec<(Claim, Previous)>>,
         requested_at: Instant,
     ) {
         // A message whose call is still running here continues that call under its new lease.
@@ -43,10 +42,8 @@ impl Attempts {
             claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
             claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
-        self.enqueue_claims(others, requested_at);
-        self.slots
-            .pool
-            .with(|capacity, now| capacity.end_claim(self.slots.outbox_id, drained, now));
+        self.enqueue_claims(others, followers, requested_at);
+        self.end_reservation();
         if suspects.is_empty() {
             return;
         }
@@ -74,15 +71,27 @@ impl Attempts {
         }
     }
 
-    /// Queues claimed messages, none of which may be a crash suspect.
-    pub fn enqueue_claims(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
+    /// Queues claimed messages, none of which may be a crash suspect. Their followers wait.
+    fn enqueue_claims(
+        self: &Arc<Self>,
+        claims: Vec<(Claim, Previous)>,
+        mut followers: BTreeMap<MessageId, Vec<(Claim, Previous)>>,
+        requested_at: Instant,
+    ) {
         let mut routes = HashMap::new();
-        self.enqueue(
-            claims
-                .into_iter()
-                .map(|claim| self.track_lease(claim, &mut routes, requested_at, None))
-                .collect(),
-        );
+        let mut track = |claim| self.track_lease(claim, &mut routes, requested_at, None);
+        let mut messages = Vec::from_iter(claims.into_iter().map(&mut track));
+        if !followers.is_empty() {
+            let behind = |first: &LeasedMessage| followers.remove(&first.claim.message.id);
+            let lists = Vec::from_iter(messages.iter().map(behind));
+            // A list without its first message gets no owner, and so is released.
+            let lists =
+                lists.into_iter().map(Option::unwrap_or_default).chain(followers.into_values());
+            let runs = self
+                .begin_runs(lists.map(|list| list.into_iter().map(&mut track).collect()).collect());
+            messages.iter_mut().zip(runs).for_each(|(first, run)| first.run = run);
+        }
+        self.enqueue(messages);
     }
 
     /// Passes releases to the result writer, which retries them if the database fails.
@@ -95,6 +104,7 @@ impl Attempts {
                 give_up_at,
                 counted_in,
                 blocks_key: false,
+                run: None,
                 _suspect_permit: None,
                 publishing: None,
             };
@@ -131,12 +141,14 @@ impl Attempts {
             buffer_permit: None,
             joining: None,
             claimed_together: None,
+            run: None,
+            in_run: InRun::Last,
             _running: self.running.token(),
         }
     }
 
     /// Queues messages for their plugins, and starts those that can start.
-    fn enqueue(self: &Arc<Self>, mut messages: Vec<LeasedMessage>) {
+    pub fn enqueue(self: &Arc<Self>, mut messages: Vec<LeasedMessage>) {
         // If a plugin takes several messages per call, a batch should wait for the others that were
         // claimed together. So each holds a token of this tracker until it has joined a batch.
         let same_claim = TaskTracker::new();
@@ -162,7 +174,10 @@ impl Attempts {
                     bytes: message.claim.message.bytes(),
                     is_retry: message.previous.is_retry,
                     has_lost_lease: message.claim.lapses > 0,
-                    may_have_successor: self.may_have_successor(&message.claim, &message.previous),
+                    has_follower: message
+                        .run
+                        .as_ref()
+                        .is_some_and(|run| run.next_follower().is_some()),
                     // An endpoint is its copies' key, so the key's failures show its health.
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),
@@ -255,7 +270,11 @@ impl Attempts {
 
     /// Looks up the route again, since much may have changed while the message was queued. The
     /// error is the outcome with which to release the message instead.
-    fn current_route(&self, leased: &LeasedMessage, plugin: &str) -> Result<Arc<Route>, Outcome> {
+    pub fn current_route(
+        &self,
+        leased: &LeasedMessage,
+        plugin: &str,
+    ) -> Result<Arc<Route>, Outcome> {
         let topic = &leased.claim.message.topic;
         let route = self.plugins.route(topic);
         if self.stopping.is_cancelled() {

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::outage::Outage;
-use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, Lease, LeaseId, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
+use outboxd_core::{Lease, LeaseId, LeaseStatus, MessageId, Settlement};
+use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{ErrorClass, OutboxError};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -32,17 +31,6 @@ const FAILURES_MAX: u32 = 3;
 
 /// A lease that no row has. Renewing it can fail only for a reason that concerns the whole table.
 const NO_LEASE: Lease = Lease { id: MessageId(Uuid::nil()), lease_id: LeaseId(Uuid::nil()) };
-
-/// Claimed messages, each with what its earlier attempts have recorded.
-type Claims = Vec<(Claim, Previous)>;
-
-/// A claim that runs in a settle's transaction. It takes *successors*: the next messages of the
-/// ordered keys that the settle frees.
-pub struct SuccessorClaim {
-    pub successors: Successors,
-    /// Starts the messages that were claimed.
-    pub start: Box<dyn FnOnce(Claims) + Send>,
-}
 
 /// Decides for how long a write is retried.
 #[derive(Clone, Default)]
@@ -79,22 +67,10 @@ impl Writer {
 
     /// Retries until every result is written or abandoned. Returns the batch, for the isolator, if
     /// it fails although the database is available.
-    pub async fn write(&mut self, batch: ResultBatch) -> Option<ResultBatch> {
-        if batch.settlements.is_empty() {
-            return None;
-        }
-        let error = self.try_stalling_if_slow(&batch, None).await.err()?;
-        self.retry(batch, error).await
-    }
-
-    /// Continues [`Writer::write`] after a try has failed with `error`.
-    async fn retry(
-        &mut self,
-        mut batch: ResultBatch,
-        mut error: OutboxError,
-    ) -> Option<ResultBatch> {
+    pub async fn write(&mut self, mut batch: ResultBatch) -> Option<ResultBatch> {
         let mut failures = 0;
-        loop {
+        while !batch.settlements.is_empty() {
+            let error = self.try_stalling_if_slow(&batch).await.err()?;
             match error.class() {
                 ErrorClass::Refused => return Some(batch),
                 ErrorClass::Locked if self.must_end() || self.is_database_available().await => {
@@ -119,11 +95,8 @@ impl Writer {
                 return Some(batch);
             }
             batch = self.without_abandoned(batch);
-            if batch.settlements.is_empty() {
-                return None;
-            }
-            error = self.try_stalling_if_slow(&batch, None).await.err()?;
         }
+        None
     }
 
     /// Returns whether the relay has to end soon, and so can't wait for the database.
@@ -158,79 +131,44 @@ impl Writer {
         self.own_stall = None;
     }
 
-    /// Like [`Writer::write`], but its first try also claims successors.
-    pub async fn write_and_claim(
-        &mut self,
-        batch: ResultBatch,
-        claim: SuccessorClaim,
-    ) -> Option<ResultBatch> {
-        let SuccessorClaim { successors, start } = claim;
-        let requested_at = Instant::now();
-        let error = match self.try_stalling_if_slow(&batch, Some(&successors)).await {
-            Ok(claims) => {
-                start(claims);
-                return None;
-            }
-            Err(error) => error,
-        };
-        // Report that nothing was claimed, which a shutdown may be waiting for.
-        start(Vec::new());
-        // If the try may have succeeded without a response, undo its claim after settling again.
-        let may_have_claimed = !matches!(error.class(), ErrorClass::Locked | ErrorClass::Refused);
-        let unwritten = self.retry(batch, error).await;
-        if may_have_claimed {
-            self.release_successors(successors, requested_at).await;
-        }
-        unwritten
-    }
-
-    /// Undoes the claim of a try whose response was lost. It may have claimed successors, whose
-    /// keys would otherwise wait until those leases expire.
-    async fn release_successors(&mut self, mut successors: Successors, requested_at: Instant) {
-        let give_up_at = Instant::now() + successors.lease;
-        // The store looks for leases that end within this time of now, which must span the outage.
-        successors.lease = successors.lease.max(requested_at.elapsed());
-        while Instant::now() < give_up_at
-            && let Err(error) = self.store.release_successors(&successors).await
-        {
-            sleep(self.outage.note(&error)).await;
-            if !error.is_unavailable() {
-                return;
-            }
-        }
-    }
-
     pub async fn try_once(&mut self, batch: &ResultBatch) -> Result<(), OutboxError> {
-        let settled = batch.write(&*self.store, None).await?;
-        self.record_written(batch, &settled);
+        let statuses = batch.write(&*self.store).await?;
+        self.record_written(batch, &statuses);
         Ok(())
     }
 
-    /// Runs the statement once, and returns the successors that it has claimed. If it hangs, the
-    /// stall begins before the leases of the waiting results can expire.
-    async fn try_stalling_if_slow(
-        &mut self,
-        batch: &ResultBatch,
-        successors: Option<&Successors>,
-    ) -> Result<Claims, OutboxError> {
+    /// Runs the statement once. If it hangs, the stall begins before the leases of the waiting
+    /// results can expire.
+    async fn try_stalling_if_slow(&mut self, batch: &ResultBatch) -> Result<(), OutboxError> {
         let store = self.store.clone();
-        let mut write = pin!(batch.write(&*store, successors));
+        let started = Instant::now();
+        let mut write = pin!(batch.write(&*store));
         // Only the wait times out. The statement runs to its end.
-        let settled = match timeout(self.terms.lease / 3, &mut write).await {
-            Ok(settled) => settled?,
+        let statuses = match timeout(self.terms.lease / 3, &mut write).await {
+            Ok(statuses) => statuses?,
             Err(_elapsed) => {
                 self.begin_stall();
                 write.await?
             }
         };
-        self.record_written(batch, &settled);
-        Ok(settled.successors)
+        *self.changes.save_time.lock() = started.elapsed();
+        self.record_written(batch, &statuses);
+        Ok(())
     }
 
-    fn record_written(&mut self, batch: &ResultBatch, settled: &Settled) {
+    /// Continues the runs whose results were written, and reports what else they have made due.
+    fn record_written(&mut self, batch: &ResultBatch, statuses: &[LeaseStatus]) {
         self.outage.over();
-        count_lost(&batch.settlements, &settled.statuses, batch.may_be_written);
-        self.changes.record(batch, &settled.successors);
+        count_lost(&batch.settlements, statuses, batch.may_be_written);
+        let results = batch.settlements.iter().zip(&batch.resources).zip(statuses);
+        let advanced = Vec::from_iter(results.map(|((settlement, resources), status)| {
+            let continues = *status == LeaseStatus::Held && settlement.continues_run();
+            resources.run.as_ref().filter(|run| continues && Arc::clone(run).advance())
+        }));
+        self.changes.record(batch, advanced.iter().map(Option::is_some));
+        if let Some(run) = advanced.into_iter().flatten().next() {
+            run.queue_advanced();
+        }
     }
 }
 

@@ -6,14 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
-use outboxd_core::failure::{Position, Previous};
+use outboxd_core::failure::Position;
 use outboxd_core::{
-    Checkpoint, Claim, KeyPauseCause, Lane, Lease, LeaseStatus, Reason, Settlement, Transition,
-    one_line,
+    Checkpoint, KeyPauseCause, Lane, Lease, LeaseStatus, Reason, Settlement, Transition, one_line,
 };
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, Event, OutboxError, SleeperPage};
 use tokio::time::Instant;
 
@@ -64,9 +61,9 @@ impl Metered {
         outbox.chain([Label::new("topic", topic.clone())]).chain(extra).collect()
     }
 
-    fn record_claims(&self, claims: &[(Claim, Previous)]) {
+    fn record_claims(&self, claimed: &Claimed) {
         let mut counts: HashMap<&str, u64> = HashMap::new();
-        for (claim, _) in claims {
+        for claim in claimed.all() {
             *counts.entry(&claim.message.topic).or_default() += 1;
             if claim.lapsed {
                 counter!("outboxd_leases_lapsed_total").increment(1);
@@ -287,23 +284,15 @@ impl DeliveryStore for Metered {
         self.recent
             .writes
             .note(Statement::Claim, claimed)
-            .inspect(|claimed| self.record_claims(&claimed.claims))
+            .inspect(|claimed| self.record_claims(claimed))
     }
 
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
-        let settled = self.inner.settle(settlements, successors).await;
-        self.recent.writes.note(Statement::Settle, settled).inspect(|settled| {
-            self.record_results(settlements, &settled.statuses);
-            self.record_claims(&settled.successors);
-        })
-    }
-
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        self.inner.release_successors(successors).await
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        let statuses = self.inner.settle(settlements).await;
+        self.recent
+            .writes
+            .note(Statement::Settle, statuses)
+            .inspect(|statuses| self.record_results(settlements, statuses))
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {

@@ -14,7 +14,7 @@ use outboxd_core::{MessageId, State};
 use uuid::Uuid;
 
 use super::MySql;
-use super::key_slots::{FirstWaiting, LockedMessage, hex, unhex, update_keys};
+use super::keys::{FirstWaiting, LockedMessage, update_keys};
 use super::literal::{Literal, Sql, fill, list};
 use super::privileges::{self, SERVER_ACCESS_DENIED};
 use super::session::server_error;
@@ -146,7 +146,7 @@ impl Database for MySql {
             Box::pin(async move {
                 let mut keys: Vec<KeySummaryRow> = session.rows(list_keys).await?;
                 for row in &keys {
-                    let head = row.head.as_deref().and_then(unhex);
+                    let head = row.head.as_deref().and_then(|id| Uuid::try_parse(id).ok());
                     session.queue(fill!(
                         session.sql.key_depth,
                         row.topic.0,
@@ -198,12 +198,9 @@ impl Database for MySql {
                     session.sql.discard,
                     list(locked.iter().map(|message| message.id))
                 ));
-                // Free their keys' slots, and leave it to a later claim to pass them on.
-                let topics_to_pass_slots_on = &[];
-                update_keys(session, topics_to_pass_slots_on, &locked, |message| {
-                    Some(KeyUpdate::discarded(hex(message.id)))
-                })
-                .await?;
+                let update_of =
+                    |message: &LockedMessage| Some(KeyUpdate::discarded(MessageId(message.id)));
+                update_keys(session, &locked, update_of).await?;
                 Ok(locked.len() as u64)
             })
         });

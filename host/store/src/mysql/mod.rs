@@ -22,7 +22,8 @@ mod counts;
 mod doctor;
 mod driver;
 mod effects;
-mod key_slots;
+mod key_claim;
+mod keys;
 mod literal;
 mod migrate;
 mod outbox;
@@ -46,12 +47,12 @@ pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key claimed_columns read_claimed lease is_from_position window_start renew
+    "sql/delivery": claim claimed_columns read_claimed lease is_from_position window_start renew
         lock_leased settle set_settle_time settle_delete quarantine_unclaimable
         dead_letter_invalid_topic delayed_messages lock_delayed make_delayed_due;
     "sql/polling": due_topics due_topic_from_position batched_poll latest_seqs;
-    "sql/keys": add_keys lock_keys keys_with_free_slot delete_keys key_depth has_slot due_with_keys
-        write_key_slots first_waiting read_messages read_held held_first_attempts hold_messages
+    "sql/keys": add_keys lock_keys keys_with_free_slot delete_keys key_depth lock_planned due_with_keys
+        write_keys first_waiting read_messages read_waiting held_first_attempts hold_messages
         unhold_messages lock_held_of_topic lock_keys_of_topic;
     "sql/follow_ups": publish_follow_up publish_copies new_copy_row copy_dedup_key free_dedup_keys;
     "sql/messages": discard choose_for_action lock_messages delete_messages;

@@ -2,8 +2,7 @@
 //! to poll, renew and settle. Claims are in `claim.rs`.
 //!
 //! `self.claims`, `settles`, `checkpoints` and `admin` are separate groups of connections. `fill!`
-//! writes values into a statement's `?1`, `?2` and so on. A *successor* is the next message of an
-//! ordered key, which a settle can claim at once.
+//! writes values into a statement's `?1`, `?2` and so on.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,19 +15,16 @@ use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
-use super::claim::claim_successors;
+use super::claim::from_position;
 use super::effects::publish;
-use super::key_slots::{LockedMessage, from_position, hex, update_keys};
+use super::keys::{LockedMessage, update_keys};
 use super::literal::{Sql, fill, list};
-use crate::change::{Change, DELETED};
+use crate::change::{Change, DELETED, frees_slot};
 use crate::claiming::claim;
 use crate::database::cancellations;
-use crate::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use crate::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
-use crate::key_slots::lanes_with_freed_slots;
 use crate::key_updates::KeyUpdate;
 use crate::polling;
 use crate::row::{fence, milliseconds};
@@ -54,7 +50,7 @@ impl DeliveryStore for MySql {
         };
         let writes =
             Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
-        Ok(self.write_if_leased(held, writes).await?.statuses)
+        self.write_if_leased(held, writes).await
     }
 
     async fn save(&self, held: Lease, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
@@ -118,44 +114,28 @@ impl DeliveryStore for MySql {
             .await)
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        crate::successors::release(self, successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let changes = Change::for_settle(settlements, self.on_delivered)?;
-        let settled = match self.write_changes(settlements, changes, &effects, successors).await {
+        let settled = match self.write_changes(settlements, changes, &effects).await {
             // If the database rejects deleting a message, retry and keep it as delivered.
-            Err(error)
-                if error.is_refused()
-                    && self.on_delivered == OnDelivered::Delete
-                    && successors.is_none() =>
-            {
+            Err(error) if error.is_refused() && self.on_delivered == OnDelivered::Delete => {
                 let changes = Change::for_settle(settlements, OnDelivered::Keep)?;
-                let settled = self.write_changes(settlements, changes, &effects, None).await?;
+                let settled = self.write_changes(settlements, changes, &effects).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 settled
             }
             settled => settled.map_err(|error| effects.refusal(error))?,
         };
-        self.claim_state.count_successors(&settled.successors);
         // Wake the relay if the settle may have made other messages claimable.
-        if settled.leaves_free_slots(settlements) || effects.publishes() {
+        if settlements.iter().any(frees_slot) || effects.publishes() {
             self.signal.raise();
         }
         Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
-        Ok(self
-            .write_changes(released, Change::for_release(released)?, &Effects::default(), None)
-            .await?
-            .statuses)
+        self.write_changes(released, Change::for_release(released)?, &Effects::default()).await
     }
 
     async fn waiting(
@@ -206,10 +186,7 @@ struct Writes {
     statements: Vec<Sql>,
     effects: Effects,
     /// How each message's result changes its key.
-    key_updates: HashMap<Lease, KeyUpdate<String>>,
-    /// The ordered topics in which slots are freed.
-    freed_lanes: Vec<Lane>,
-    successors: Option<Successors>,
+    key_updates: HashMap<Lease, KeyUpdate>,
 }
 
 impl MySql {
@@ -257,31 +234,19 @@ impl MySql {
         settlements: &[Settlement],
         changes: Vec<Change>,
         effects: &Effects,
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let has_keys = settlements.iter().any(|settlement| settlement.has_key);
         let mut key_updates = HashMap::new();
         for change in &changes {
             if has_keys && change.updates_key() {
                 let lease = Lease { id: change.id, lease_id: change.lease_id };
-                key_updates.insert(lease, KeyUpdate::of(hex(change.id.0), change));
+                key_updates.insert(lease, KeyUpdate::of(change));
             }
         }
         let held: Vec<Lease> = settlements.iter().map(fence).collect();
         let statements = self.statements(&changes);
         let effects = effects.clone();
-        let successors = successors.cloned();
-        self.write_if_leased(
-            &held,
-            Writes {
-                statements,
-                effects,
-                key_updates,
-                freed_lanes: lanes_with_freed_slots(settlements),
-                successors,
-            },
-        )
-        .await
+        self.write_if_leased(&held, Writes { statements, effects, key_updates }).await
     }
 
     /// Builds a settle's statements. Changes that differ only in their history entries share one.
@@ -323,19 +288,17 @@ impl MySql {
         &self,
         held: &[Lease],
         writes: Writes,
-    ) -> Result<Settled, OutboxError> {
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
         let locks: Vec<Sql> = by_lease(held)
             .map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id))
             .collect();
         let writes = Arc::new(writes);
         let idle_timeout = self.idle_timeout;
-        let payload_max = self.payload_max;
         let written = self.settles.run(move |session| {
             Box::pin(async move {
                 session.begin(idle_timeout);
                 locks.into_iter().for_each(|lock| session.queue(lock));
                 let mut still_held = HashSet::new();
-                let mut claims = Vec::new();
                 // Key updates and new messages are not fenced by a lease ID, so they have to wait
                 // for the result of the locks.
                 let needs_locks_first =
@@ -347,24 +310,19 @@ impl MySql {
                     let update_of = |message: &LockedMessage| {
                         writes.key_updates.get(&message.lease()?).cloned()
                     };
-                    let promoted =
-                        update_keys(session, &writes.freed_lanes, &locked, update_of).await?;
-                    if let Some(successors) = &writes.successors {
-                        claims =
-                            claim_successors(session, successors, &promoted, payload_max).await?;
-                    }
+                    update_keys(session, &locked, update_of).await?;
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
                 session.commit();
                 // If the locks were not sent above, their rows arrive now.
                 still_held.extend(session.send().await?.iter().filter_map(LockedMessage::lease));
-                Ok((still_held, claims))
+                Ok(still_held)
             })
         });
-        let (still_held, successors) = written.await?;
+        let still_held = written.await?;
         let status =
             |lease| if still_held.contains(lease) { LeaseStatus::Held } else { LeaseStatus::Lost };
-        Ok(Settled { statuses: held.iter().map(status).collect(), successors })
+        Ok(held.iter().map(status).collect())
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use outboxd_core::failure::Previous;
 use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Payload};
 use sqlx::postgres::{PgRow, PgValueRef};
 use sqlx::{Error, Row as _, TypeInfo as _, ValueRef as _};
@@ -45,9 +44,6 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
     let is_first_attempt = row.try_get(12)?;
     let attempt = Attempt(count(row.try_get(8)?));
     let previous = decode_previous(attempt, is_first_attempt, last_history_entry.as_deref(), times);
-    // `claim.sql` doesn't return the columns about the key, since its topics are neither ordered
-    // nor limited by key.
-    let is_by_key = row.len() > 16;
     let claim = Claim {
         message,
         lease_id: LeaseId(row.try_get(7)?),
@@ -55,12 +51,13 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         lapses: count(row.try_get(9)?),
         lapsed: row.try_get(10)?,
         expired: row.try_get(11)?,
-        // The row doesn't have the topic's ordering, so `finish_claims` fills it in later.
+        // The row doesn't have the topic's ordering, so `finish_claims` fills it in later, and
+        // `key_claim.rs` the failures.
         order: Order::None,
-        key_failures: if is_by_key { count(row.try_get(16)?) } else { 0 },
+        key_failures: 0,
         replay: previous.carryover.replay.clone(),
     };
-    Ok((claim, Previous { blocks_key: is_by_key && row.try_get(17)?, ..previous }))
+    Ok((claim, previous))
 }
 
 fn optional_time_ms(row: &PgRow, column: usize) -> Result<Option<i64>, Error> {

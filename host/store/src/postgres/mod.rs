@@ -17,7 +17,7 @@ mod driver;
 mod effects;
 mod exposure;
 mod group;
-mod key_slots;
+mod keys;
 mod listener;
 mod migrate;
 mod objects;
@@ -47,11 +47,11 @@ pub(crate) use session::Session;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key window_start renew release settle settle_delete
+    "sql/delivery": claim window_start renew release settle settle_delete
         settle_delete_slotless settle_update_slotless quarantine_unclaimable delayed_messages
         make_delayed_due;
     "sql/polling": due_topics batched_poll register_idle_relay unregister_idle_relay;
-    "sql/keys": read_key_slots write_key_slots held_first_attempts free_discarded_slots
+    "sql/keys": read_keys take_keys held_first_attempts free_discarded_slots
         unhold_topic;
     "sql/follow_ups": publish_follow_ups publish_copies;
     "sql/checkpoints": save_checkpoint load_checkpoint clear_checkpoints;

@@ -2,7 +2,7 @@
 //! that a relay uses to poll, claim, renew and settle.
 //!
 //! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
-//! read. A *successor* is the next message of an ordered key, which a settle may claim.
+//! read.
 //!
 //! Each update or delete leaves an obsolete version of its row, which PostgreSQL calls a
 //! *dead row*. The operations count those, so that `vacuum.rs` knows when to run.
@@ -14,24 +14,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::{Poll, Starts};
-use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{
-    Checkpoint, KEY_FAILURES_MAX, Lane, Lease, LeaseStatus, MessageId, Order, Settlement,
-};
+use outboxd_core::failure::Position;
+use outboxd_core::{Checkpoint, Lane, Lease, LeaseStatus, MessageId, Settlement};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
 use super::{Postgres, claim_row};
-use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
+use crate::change::{Change, frees_slot, only_deletes};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim};
 use crate::database::cancellations;
 use crate::database::{Database, query};
-use crate::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use crate::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
-use crate::key_slots::{ArrangeMode, window_size};
+use crate::key_rows::KeySearch;
 use crate::lookahead::Edge;
 use crate::polling;
 use crate::row::{LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id};
@@ -144,52 +140,37 @@ impl DeliveryStore for Postgres {
             .await)
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        crate::successors::release(self, successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
         let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let written =
             if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-                self.settle_by_deleting(settlements, &effects, successors).await
+                self.settle_by_deleting(settlements, &effects).await
             } else {
                 let changes = Change::for_settle(settlements, self.on_delivered)?;
-                self.settle_any(settlements, changes, &effects, successors).await
+                self.settle_any(settlements, changes, &effects).await
             };
-        // If the table rejects a result, retry with changes that any table accepts. A settle that
-        // claims successors just fails, since the relay then repeats it without them.
+        // If the table rejects a result, retry with changes that any table accepts.
         let written = match written {
-            Err(error) if error.is_refused() && successors.is_none() => {
+            Err(error) if error.is_refused() => {
                 let changes = self
                     .simplify_changes(
                         Change::for_settle(settlements, OnDelivered::Keep)?,
                         error.message(),
                     )
                     .await?;
-                self.settle_any(settlements, changes, &effects, None).await?
+                self.settle_any(settlements, changes, &effects).await?
             }
             // A permanent error, such as a missing insert privilege, becomes `Refused` if the
             // results publish messages. The relay then writes the other results without them.
             written => written.map_err(|error| effects.refusal(error))?,
         };
-        self.count_dead_rows(written.held.len() as u64);
-        let successor_lanes: &[Lane] = successors.map_or(&[], |successors| &successors.lanes);
-        let settled = Settled {
-            statuses: lease_statuses(settlements.iter().map(fence), written.held)?,
-            successors: self.read_claims(&written.successors, successor_lanes),
-        };
-        self.claim_state.count_successors(&settled.successors);
+        self.count_dead_rows(written.len() as u64);
         // Wake the relay if a claim may now find more messages.
-        if settled.leaves_free_slots(settlements) || effects.publishes() {
+        if settlements.iter().any(frees_slot) || effects.publishes() {
             self.signal.raise();
         }
-        Ok(settled)
+        lease_statuses(settlements.iter().map(fence), written)
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
@@ -198,9 +179,7 @@ impl DeliveryStore for Postgres {
         let write = async |changes| {
             if updates_keys {
                 // Only the settle's statement can update keys.
-                self.settle_any(released, changes, &Effects::default(), None)
-                    .await
-                    .map(|written| written.held)
+                self.settle_any(released, changes, &Effects::default()).await
             } else {
                 self.release_all(changes).await
             }
@@ -261,39 +240,18 @@ impl ClaimOperations for Postgres {
         terms: ClaimTerms,
         starts: &Starts,
     ) -> Result<Vec<ClaimedMessage>, OutboxError> {
-        let mut rows = Vec::new();
-        let (plain, by_key) = split_by_key_limits(lanes);
-        for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
-            if lanes.is_empty() {
-                continue;
-            }
-            // Return what the previous statement leased, even if this one fails.
-            match self.claim_skipping_rejected(&lanes, sql, terms, starts).await {
-                Ok(more) => rows.extend(more),
-                Err(error) if rows.is_empty() => return Err(error),
-                Err(_) => break,
-            }
-        }
-        Ok(self.read_claims(&rows, lanes))
+        Ok(self.read_claims(&self.claim_skipping_rejected(lanes, terms, starts).await?, lanes))
     }
 
-    /// Gives the free slots of keys to waiting messages, and holds the other due messages.
-    async fn arrange(
+    async fn claim_keys(
         &self,
-        lanes: &[Lane],
-        mode: ArrangeMode,
-        pick: Pick,
-        starts: &Starts,
-    ) -> Result<u64, OutboxError> {
-        // If the database rejects a row, `with_repair` repairs the table and retries. A rejection
-        // that remains is only logged, so that other messages can still be claimed.
-        let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
-        let changed = self.refusals.ignore_refusal(changed)?;
-        self.count_dead_rows(changed);
-        Ok(changed)
+        searches: &[KeySearch],
+        terms: ClaimTerms,
+    ) -> Result<Claimed, OutboxError> {
+        self.claim_keys_skipping_rejected(searches, terms).await
     }
 
-    /// Returns where a *window* starts, which is the run of due messages that one claim reads.
+    /// Returns where a *window* starts, which is the range of due messages that one claim reads.
     /// `edge` places it after a number of due messages, or that many before the last one.
     async fn window_start(
         &self,
@@ -335,49 +293,29 @@ impl Postgres {
             .collect())
     }
 
-    /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
-    /// and `claim.sql` otherwise.
+    /// Runs `claim.sql`.
     pub(super) async fn claim_lanes(
         &self,
         lanes: &[Lane],
-        sql: &Arc<str>,
         terms: ClaimTerms,
         starts: &Starts,
     ) -> Result<Vec<PgRow>, OutboxError> {
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
-        let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
-        let is_by_key = lanes.iter().any(|lane| lane.order != Order::None);
-        let is_ordered = |lane: &Lane| matches!(lane.order, Order::ByKey { .. });
-        let ordered_flags = is_by_key.then(|| Vec::from_iter(lanes.iter().map(is_ordered)));
-        let sql = AssertSqlSafe(sql.clone());
-        let lease_ms = lease_ms(terms.lease);
-        let payload_max = self.payload_max;
-        // A claim by key reads at most this many due messages of each topic.
-        let window = window_size(lanes, ArrangeMode::Idle);
-        self.claims
-            .run(move |connection| {
-                let query = sqlx::query(sql)
-                    .bind(topics)
-                    .bind(slots)
-                    .bind(lease_ms)
-                    .bind(payload_max)
-                    .bind(i64::from(terms.lapses_max));
-                let query = match ordered_flags {
-                    None => query,
-                    // `claim_by_key.sql` has three more parameters.
-                    Some(flags) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(flags),
-                };
-                let only_first_attempts = terms.only_first();
-                Box::pin(
-                    query.bind(only_first_attempts).bind(due_us).bind(ids).fetch_all(connection),
-                )
-            })
-            .await
+        let query = sqlx::query(AssertSqlSafe(self.sql.claim.clone()))
+            .bind(topics)
+            .bind(Vec::from_iter(lanes.iter().map(|lane| i64::from(lane.slots))))
+            .bind(lease_ms(terms.lease))
+            .bind(self.payload_max)
+            .bind(i64::from(terms.lapses_max))
+            .bind(terms.only_first())
+            .bind(due_us)
+            .bind(ids);
+        self.claims.run(move |connection| Box::pin(query.fetch_all(connection))).await
     }
 
     /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
     /// claim would let the other messages' leases expire.
-    fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<ClaimedMessage> {
+    pub(super) fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<ClaimedMessage> {
         self.count_dead_rows(rows.len() as u64);
         let decode_row = |row| {
             let log_error = |error: &sqlx::Error| {
@@ -390,7 +328,7 @@ impl Postgres {
 }
 
 /// Returns the topics, and the due time and ID from which each is read, as three arrays to bind.
-pub(super) fn start_columns<'a>(
+fn start_columns<'a>(
     topics: impl Iterator<Item = &'a Arc<str>>,
     starts: &Starts,
 ) -> (Vec<String>, Vec<i64>, Vec<Uuid>) {

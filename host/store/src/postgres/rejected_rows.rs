@@ -4,8 +4,6 @@
 //! Such a rejection has the cause `Refused`. `self.claims` and `self.settles` are the
 //! connections for those two kinds of statement.
 
-use std::sync::Arc;
-
 use outboxd_core::Lane;
 use outboxd_core::due_bounds::Starts;
 use sqlx::AssertSqlSafe;
@@ -14,6 +12,8 @@ use tracing::warn;
 
 use super::Postgres;
 use crate::change::Change;
+use crate::delivery::Claimed;
+use crate::key_rows::KeySearch;
 use crate::{ClaimTerms, OutboxError};
 
 impl Postgres {
@@ -50,24 +50,21 @@ impl Postgres {
     pub(super) async fn claim_skipping_rejected(
         &self,
         lanes: &[Lane],
-        sql: &Arc<str>,
         terms: ClaimTerms,
         starts: &Starts,
     ) -> Result<Vec<PgRow>, OutboxError> {
-        let all_lanes = self.with_repair(|| self.claim_lanes(lanes, sql, terms, starts)).await;
+        let all_lanes = self.with_repair(|| self.claim_lanes(lanes, terms, starts)).await;
         if !all_lanes.as_ref().is_err_and(OutboxError::is_refused) {
             return all_lanes;
         }
         let mut rows = Vec::new();
         for lane in lanes {
-            let claimed =
-                match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
-                    Err(error) if error.is_refused() => self
-                        .quarantine_unclaimable(lane, error.message())
-                        .await
-                        .map(|()| Vec::new()),
-                    claimed => claimed,
-                };
+            let claimed = match self.claim_lanes(std::slice::from_ref(lane), terms, starts).await {
+                Err(error) if error.is_refused() => {
+                    self.quarantine_unclaimable(lane, error.message()).await.map(|()| Vec::new())
+                }
+                claimed => claimed,
+            };
             // An error must not drop messages that are leased already.
             match claimed {
                 Ok(more) => rows.extend(more),
@@ -76,6 +73,29 @@ impl Postgres {
             }
         }
         Ok(rows)
+    }
+
+    /// Claims by key. If the database rejects that, it makes the keys' next messages pending,
+    /// quarantines the pending ones that are rejected, and claims the others.
+    pub(super) async fn claim_keys_skipping_rejected(
+        &self,
+        searches: &[KeySearch],
+        terms: ClaimTerms,
+    ) -> Result<Claimed, OutboxError> {
+        let claim = async |searches: &[KeySearch]| {
+            self.take_keys(self.plan_keys(searches, terms).await?, searches, terms).await
+        };
+        let error = match self.with_repair(|| claim(searches)).await {
+            Err(error) if error.is_refused() => error,
+            claimed => return claimed,
+        };
+        let searches = KeySearch::cautious(searches);
+        let awaiting = self.plan_keys(&searches, terms).await?.without_leases();
+        self.refusals.ignore_refusal(self.take_keys(awaiting, &searches, terms).await)?;
+        for search in &searches {
+            self.quarantine_unclaimable(&search.lane, error.message()).await?;
+        }
+        self.refusals.ignore_refusal(claim(&searches).await)
     }
 
     /// Dead-letters or delays the messages of a topic that cannot be claimed. They are only delayed

@@ -1,7 +1,6 @@
 //! Chooses the cheapest statement that can write a batch of results, and binds its parameters.
 //!
-//! A result's *effects*, such as its follow-ups, are written in the same transaction. A *successor*
-//! is the next message of an ordered key, which the same statement may claim.
+//! A result's *effects*, such as its follow-ups, are written in the same transaction.
 
 use std::collections::BTreeSet;
 
@@ -13,22 +12,11 @@ use uuid::Uuid;
 use super::Postgres;
 use crate::OutboxError;
 use crate::change::{Change, DELETED};
-use crate::delivery::Successors;
 use crate::effects::Effects;
-use crate::row::{LeaseRow, milliseconds};
+use crate::row::LeaseRow;
 use crate::statement::Statement;
 
 type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
-
-/// The rows that a settle's statement returns.
-#[derive(Default)]
-pub(super) struct SettleRows {
-    /// The messages whose lease was still held, and whose result was therefore written.
-    pub(super) held: Vec<LeaseRow<Uuid>>,
-    /// The next messages of ordered keys, which the settle has claimed. The rows begin with the
-    /// columns of `claim_by_key.sql`.
-    pub(super) successors: Vec<PgRow>,
-}
 
 impl Postgres {
     /// Releases messages without changing their keys, and returns the leases that were held.
@@ -43,7 +31,7 @@ impl Postgres {
             .bind(changes.reasons)
             .bind(changes.errors)
             .bind(changes.entries);
-        Ok(self.write(vec![query], &Effects::default()).await?.held)
+        self.write(vec![query], &Effects::default()).await
     }
 
     /// Settles any mix of transitions.
@@ -52,8 +40,7 @@ impl Postgres {
         settlements: &[Settlement],
         changes: Vec<Change>,
         effects: &Effects,
-        successors: Option<&Successors>,
-    ) -> Result<SettleRows, OutboxError> {
+    ) -> Result<Vec<LeaseRow<Uuid>>, OutboxError> {
         let only_updates =
             changes.iter().all(|change| change.state != DELETED && !change.is_release());
         let changes = Columns::from(changes);
@@ -67,18 +54,17 @@ impl Postgres {
         }
         if keyed_topics.is_none_or(|topics| !topics.is_empty()) {
             let query = self.fenced_by(&self.sql.settle, &changes.ids, &changes.lease_ids);
-            let query = self
-                .bind_successors(query, successors)
-                .bind(changes.entries)
+            let query = query
                 .bind(changes.states)
                 .bind(changes.after_ms)
                 .bind(changes.reasons)
                 .bind(changes.errors)
+                .bind(changes.entries)
                 .bind(changes.frees_key)
                 .bind(changes.pause_ms)
                 .bind(changes.causes)
                 .bind(changes.key_failures)
-                .bind(changes.is_ordered)
+                .bind(changes.followers)
                 .bind(changes.is_release);
             queries.push(query);
         }
@@ -90,8 +76,7 @@ impl Postgres {
         &self,
         settlements: &[Settlement],
         effects: &Effects,
-        successors: Option<&Successors>,
-    ) -> Result<SettleRows, OutboxError> {
+    ) -> Result<Vec<LeaseRow<Uuid>>, OutboxError> {
         let keyed_topics = keyed_topics_if_slotless(settlements);
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
         // Settles, releases and renewals lock messages in the order of their IDs, so that they
@@ -105,13 +90,11 @@ impl Postgres {
             queries.push(query.bind(topics));
         }
         if keyed_topics.is_none_or(|topics| !topics.is_empty()) {
-            let is_ordered = Vec::from_iter(
-                settlements
-                    .iter()
-                    .map(|settlement| matches!(settlement.order, Order::ByKey { .. })),
+            let followers = Vec::from_iter(
+                settlements.iter().map(|settlement| settlement.follower().map(|id| id.0)),
             );
             let query = self.fenced_by(&self.sql.settle_delete, &ids, &lease_ids);
-            queries.push(self.bind_successors(query, successors).bind(is_ordered));
+            queries.push(query.bind(followers));
         }
         self.write(queries, effects).await
     }
@@ -121,25 +104,13 @@ impl Postgres {
         sqlx::query(AssertSqlSafe(sql.clone())).bind(ids).bind(lease_ids)
     }
 
-    /// Binds the parameters of `pass_slot.sql`, the part of a settle that claims successors.
-    /// Without `successors` its list of topics is empty, so it claims nothing.
-    fn bind_successors(&self, query: Query, successors: Option<&Successors>) -> Query {
-        query
-            .bind(successors.map_or(0, |successors| milliseconds(successors.lease)))
-            .bind(self.payload_max)
-            .bind(successors.map(Successors::topics).unwrap_or_default())
-            .bind(successors.map(|successors| successors.lease_id.0))
-    }
-
     /// Runs a settle with its effects. It tries `queries` in order, until one writes anything.
-    ///
-    /// The last two columns of each row are the message ID and lease ID of a lease that was held.
-    /// In a successor's row they are null.
+    /// Returns the leases that were held.
     async fn write(
         &self,
         queries: Vec<Query>,
         effects: &Effects,
-    ) -> Result<SettleRows, OutboxError> {
+    ) -> Result<Vec<LeaseRow<Uuid>>, OutboxError> {
         let writing = self.with_effects(effects, move |connection| {
             Box::pin(async move {
                 for query in queries {
@@ -151,14 +122,8 @@ impl Postgres {
                 Ok(Vec::new())
             })
         });
-        let mut written = SettleRows::default();
-        for row in writing.await? {
-            match row.try_get(row.len() - 2)? {
-                Some(id) => written.held.push(LeaseRow::new(id, row.try_get(row.len() - 1)?)),
-                None => written.successors.push(row),
-            }
-        }
-        Ok(written)
+        let lease = |row: PgRow| Ok(LeaseRow::new(row.try_get(0)?, row.try_get(1)?));
+        writing.await?.into_iter().map(lease).collect()
     }
 }
 
@@ -189,7 +154,7 @@ struct Columns {
     /// Why each key is paused.
     causes: Vec<Option<&'static str>>,
     key_failures: Vec<Option<i64>>,
-    is_ordered: Vec<bool>,
+    followers: Vec<Option<Uuid>>,
     is_release: Vec<bool>,
 }
 
@@ -209,7 +174,7 @@ impl From<Vec<Change>> for Columns {
             columns.pause_ms.push(change.pause_ms);
             columns.causes.push(change.cause);
             columns.key_failures.push(change.key_failures.map(i64::from));
-            columns.is_ordered.push(change.is_ordered);
+            columns.followers.push(change.follower.map(|id| id.0));
         }
         columns
     }

@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use crate::admin::progress::FactRow;
 use async_trait::async_trait;
-use outboxd_core::failure::Pick;
 use outboxd_core::{MessageId, State};
 use serde_json::json;
 use sqlx::sqlite::{SqliteArguments, SqliteRow};
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, Row as _};
 
 use super::Sqlite;
-use super::key_slots::arrange_keys;
+use super::keys::update_keys;
 use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::read_scan;
 use crate::admin::replay::requeue_json;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
-use crate::key_slots::ArrangeMode;
+use crate::key_rows::parse_id;
 use crate::key_updates::KeyUpdate;
 use crate::refusals::RefusalLog;
 use crate::row::SummaryRow;
@@ -143,19 +142,9 @@ impl Database for Sqlite {
                 let rows = discard.fetch_all(&mut *transaction).await?;
                 let ids: Vec<String> =
                     rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
-                // Free the key slots that the discarded messages had. The empty slice names no
-                // topic to read due messages from, so only the updates are applied.
-                let updates =
-                    ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
-                arrange_keys(
-                    &mut transaction,
-                    &sql,
-                    &[],
-                    ArrangeMode::SlotsFreed,
-                    (Pick::OLDEST, &Default::default()),
-                    updates,
-                )
-                .await?;
+                let freed = ids.iter().filter_map(|id| parse_id(id));
+                let updates = freed.map(|id| (id, KeyUpdate::discarded(id))).collect();
+                update_keys(&mut transaction, &sql, &updates).await?;
                 transaction.commit().await?;
                 Ok(ids.len() as u64)
             })

@@ -9,7 +9,7 @@ mod connect;
 mod doctor;
 mod effects;
 mod file;
-mod key_slots;
+mod keys;
 mod migrate;
 mod open;
 mod outbox;
@@ -25,11 +25,11 @@ pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::{Files, Shared};
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key claim_successors window_start renew release still_leased
+    "sql/delivery": claim lease window_start renew release still_leased
         settle settle_delete settle_delete_slotless dead_letter_invalid_topic delayed_messages
         make_delayed_due too_large_for_memory;
     "sql/polling": due_topics;
-    "sql/keys": add_keys delete_keys read_key_slots write_key_slots held_first_attempts
+    "sql/keys": add_keys delete_keys read_keys write_keys keys_of_messages held_first_attempts
         hold_messages unhold_messages unhold_topic delete_unused_keys;
     "sql/follow_ups": publish_follow_ups publish_copies free_dedup_keys;
     "sql/checkpoints": clear_checkpoints;

@@ -1,8 +1,5 @@
 //! Implements [`DeliveryStore`] and [`ClaimOperations`] for SQLite. These are the operations that a
 //! relay uses to poll, claim, renew and settle.
-//!
-//! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
-//! read. A *successor* is the next message of an ordered key, which a settle may claim.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -10,27 +7,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
-use outboxd_core::failure::{Pick, Position};
+use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Lane, Lease, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
 
 use super::Sqlite;
-use super::key_slots::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
-use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
+use super::keys::{claim_keys, start_columns, update_keys};
+use crate::change::{Change, frees_slot, only_deletes};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim};
 use crate::database::cancellations;
 use crate::database::{Database, query};
-use crate::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use crate::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
-use crate::key_slots::{
-    ArrangeMode, count_held, frees_slot, lanes_with_freed_slots, slots_max, window_size,
-};
-use crate::key_updates::KeyUpdate;
+use crate::key_rows::{KeySearch, parse_id};
+use crate::key_updates::{KeyUpdate, KeyUpdates};
 use crate::lookahead::Edge;
 use crate::row::{
     ClaimRow, LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id,
@@ -152,25 +145,16 @@ impl DeliveryStore for Sqlite {
         Ok(cancellations::hold_replacements(self, claimed, terms.lease).await)
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        crate::successors::release(self, successors).await
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
-        let freed_lanes = lanes_with_freed_slots(settlements);
         let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let deletes_all =
             settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
-        let frees_key_slots = settlements.iter().any(frees_slot);
+        let has_key_slots = settlements.iter().any(|it| it.has_key && it.order != Order::None);
         // The fast path, for messages that only need to be deleted.
-        if deletes_all && !frees_key_slots && !effects.publishes() {
+        if deletes_all && !has_key_slots && !effects.publishes() {
             match self.delete_all(settlements).await {
-                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()].into()),
+                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()]),
                 // The general path below finds out which rows could not be deleted.
                 Ok(false) => {}
                 Err(error) if error.is_refused() => {}
@@ -179,16 +163,11 @@ impl DeliveryStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::for_settle(settlements, self.on_delivered)?;
-        let (held, successor_rows) = match self
-            .write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors)
-            .await
-        {
-            // If the database rejects deleting a message, retry and keep it as delivered. A settle
-            // that claims successors just fails, since the relay then repeats it without them.
-            Err(error) if error.is_refused() && successors.is_none() => {
+        let held = match self.write_changes(&changes, statements.clone(), &effects).await {
+            // If the database rejects deleting a message, retry and keep it as delivered.
+            Err(error) if error.is_refused() => {
                 let changes = Change::for_settle(settlements, OnDelivered::Keep)?;
-                let written =
-                    self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
+                let written = self.write_changes(&changes, statements, &effects).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 written
             }
@@ -196,22 +175,17 @@ impl DeliveryStore for Sqlite {
             // `Refused`. The relay then isolates those results, and writes the others.
             written => written.map_err(|error| effects.refusal(error))?,
         };
-        let settled = Settled {
-            statuses: lease_statuses(settlements.iter().map(fence), held)?,
-            successors: self.read_claims(successor_rows, &freed_lanes),
-        };
         // Wake the relay if a claim may now find more messages.
-        if settled.leaves_free_slots(settlements) || effects.publishes() {
+        if settlements.iter().any(frees_slot) || effects.publishes() {
             self.signal.raise();
         }
-        Ok(settled)
+        lease_statuses(settlements.iter().map(fence), held)
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         let changes = Change::for_release(released)?;
-        // A release passes on no key slots, has no effects, and claims no successors.
-        let (held, _) = self
-            .write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None)
+        let held = self
+            .write_changes(&changes, vec![self.sql.release.clone()], &Effects::default())
             .await?;
         lease_statuses(released.iter().map(fence), held)
     }
@@ -252,51 +226,35 @@ impl ClaimOperations for Sqlite {
         &self,
         lanes: &[Lane],
         terms: ClaimTerms,
-        starts: &Starts,
+        _: &Starts,
     ) -> Result<Vec<ClaimedMessage>, OutboxError> {
-        let mut rows = Vec::new();
-        let (plain, by_key) = split_by_key_limits(lanes);
-        for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
-            if lanes.is_empty() {
-                continue;
-            }
-            // An error must not drop messages that are leased already.
-            match self.claim_lanes(&lanes, sql, terms, starts).await {
-                Ok(more) => rows.extend(more),
-                Err(error) if rows.is_empty() => return Err(error),
-                Err(_) => break,
-            }
-        }
-        Ok(self.read_claims(rows, lanes))
+        let lane_json = |lane: &Lane| json!({ "topic": &*lane.topic, "slots": lane.slots });
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.claim.clone()))
+            .bind(json!(Vec::from_iter(lanes.iter().map(lane_json))).to_string())
+            .bind(lanes.iter().map(|lane| lane.slots).max())
+            .bind(milliseconds(terms.lease))
+            .bind(self.payload_max)
+            .bind(terms.lapses_max)
+            .bind(terms.only_first());
+        let rows = self.write(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        Ok(read_claims(rows, lanes, self.payload_max))
     }
 
-    /// Gives the free slots of keys to waiting messages, and puts the other due messages in the
-    /// state `held`. Returns the number of changed keys and held messages.
-    async fn arrange(
+    async fn claim_keys(
         &self,
-        lanes: &[Lane],
-        mode: ArrangeMode,
-        pick: Pick,
-        starts: &Starts,
-    ) -> Result<u64, OutboxError> {
+        searches: &[KeySearch],
+        terms: ClaimTerms,
+    ) -> Result<Claimed, OutboxError> {
         let sql = self.sql.clone();
-        let lanes = lanes.to_vec();
-        let starts = starts.clone();
+        let searches = searches.to_vec();
+        let payload_max = self.payload_max;
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let no_key_updates = HashMap::new();
-                let changed = arrange_keys(
-                    &mut transaction,
-                    &sql,
-                    &lanes,
-                    mode,
-                    (pick, &starts),
-                    no_key_updates,
-                )
-                .await?;
+                let claimed =
+                    claim_keys(&mut transaction, &sql, &searches, terms, payload_max).await?;
                 transaction.commit().await?;
-                Ok(changed.len() as u64 + count_held(&changed))
+                Ok(claimed)
             })
         })
         .await
@@ -348,47 +306,6 @@ impl Sqlite {
         Ok(())
     }
 
-    /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
-    /// claim would let the other messages' leases expire.
-    fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<ClaimedMessage> {
-        let decode_row = |row: ClaimRow| {
-            row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok()
-        };
-        finish_claims(
-            rows.into_iter().filter_map(decode_row).collect(),
-            lanes,
-            self.payload_max as u64,
-        )
-    }
-
-    /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
-    /// and `claim.sql` otherwise.
-    async fn claim_lanes(
-        &self,
-        lanes: &[Lane],
-        sql: &Arc<str>,
-        terms: ClaimTerms,
-        starts: &Starts,
-    ) -> Result<Vec<ClaimRow>, OutboxError> {
-        let slots_max = slots_max(lanes);
-        let window = window_size(lanes, ArrangeMode::Idle);
-        let by_key = lanes.iter().any(|lane| lane.order != Order::None);
-        let lanes = lanes_json(lanes, starts);
-        let sql = AssertSqlSafe(sql.clone());
-        let lease_ms = milliseconds(terms.lease);
-        let payload_max = self.payload_max;
-        self.write(move |connection| {
-            let query =
-                sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
-            let query = query.bind(i64::from(terms.lapses_max));
-            // `claim_by_key.sql` has two more parameters: how many due messages it reads per lane,
-            // and how many failures in a row open a key's circuit breaker.
-            let query = if by_key { query.bind(window).bind(FAILURES_MAX) } else { query };
-            Box::pin(query.bind(terms.only_first()).fetch_all(connection))
-        })
-        .await
-    }
-
     /// Deletes all of the messages, or none if a lease is lost or a key needs an update. Returns
     /// whether it deleted them. The statement only counts its rows, since returning them would cost
     /// more than deleting them.
@@ -416,27 +333,20 @@ impl Sqlite {
         .await
     }
 
-    /// Runs `statements` on `changes` in one transaction. It also writes the effects, and passes
-    /// the key slots that are freed in `freed_lanes` to the next messages. Returns the leases
-    /// that were held, and the successors that it claimed.
+    /// Runs `statements` on `changes` in one transaction. It also writes the effects, and updates
+    /// the keys. Returns the leases that were held.
     async fn write_changes(
         &self,
         changes: &[Change],
         statements: Vec<Arc<str>>,
-        freed_lanes: &[Lane],
         effects: &Effects,
-        successors: Option<&Successors>,
-    ) -> Result<(Vec<LeaseRow<String>>, Vec<ClaimRow>), OutboxError> {
+    ) -> Result<Vec<LeaseRow<String>>, OutboxError> {
         let updates = changes.iter().filter(|change| change.updates_key());
-        let mut updates: HashMap<String, KeyUpdate<String>> = updates
-            .map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change)))
-            .collect();
+        let mut updates: KeyUpdates =
+            updates.map(|change| (change.id, KeyUpdate::of(change))).collect();
         let changes = changes_json(changes);
         let sql = self.sql.clone();
-        let freed_lanes = freed_lanes.to_vec();
         let effects = super::effects::statements(&sql, effects);
-        let successors = successors.cloned();
-        let payload_max = self.payload_max;
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
@@ -451,23 +361,10 @@ impl Sqlite {
                         .await?;
                 }
                 // Update the keys, but only for messages whose lease is held.
-                let held_with_key: HashSet<&str> =
-                    held.iter().filter_map(LeaseRow::id_of_keyed).collect();
-                updates.retain(|id, _| held_with_key.contains(&**id));
-                let mut given_a_slot = Vec::new();
-                if !updates.is_empty() {
-                    let oldest_first = (Pick::OLDEST, &Starts::default());
-                    let keys = arrange_keys(
-                        &mut transaction,
-                        &sql,
-                        &freed_lanes,
-                        ArrangeMode::SlotsFreed,
-                        oldest_first,
-                        updates,
-                    )
-                    .await?;
-                    given_a_slot.extend(keys.into_iter().flat_map(|key| key.given));
-                }
+                let held_with_key: HashSet<MessageId> =
+                    held.iter().filter_map(LeaseRow::id_of_keyed).filter_map(parse_id).collect();
+                updates.retain(|id, _| held_with_key.contains(id));
+                update_keys(&mut transaction, &sql, &updates).await?;
                 // Write the messages' new states.
                 for statement in statements {
                     sqlx::query(AssertSqlSafe(statement))
@@ -475,26 +372,25 @@ impl Sqlite {
                         .execute(&mut *transaction)
                         .await?;
                 }
-                // Claim the successors among the messages that were just given a slot.
-                let mut successor_rows = Vec::new();
-                if let Some(successors) = successors
-                    && !given_a_slot.is_empty()
-                {
-                    successor_rows = sqlx::query_as(AssertSqlSafe(sql.claim_successors.clone()))
-                        .bind(json!(given_a_slot).to_string())
-                        .bind(json!(successors.topics()).to_string())
-                        .bind(milliseconds(successors.lease))
-                        .bind(payload_max)
-                        .bind(lease_text(successors.lease_id))
-                        .fetch_all(&mut *transaction)
-                        .await?;
-                }
                 transaction.commit().await?;
-                Ok((held, successor_rows))
+                Ok(held)
             })
         })
         .await
     }
+}
+
+/// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
+/// claim would let the other messages' leases expire.
+pub(super) fn read_claims(
+    rows: Vec<ClaimRow>,
+    lanes: &[Lane],
+    payload_max: i64,
+) -> Vec<ClaimedMessage> {
+    let decode_row = |row: ClaimRow| {
+        row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok()
+    };
+    finish_claims(rows.into_iter().filter_map(decode_row).collect(), lanes, payload_max as u64)
 }
 
 /// Formats a lease ID as the claim stores it, in hexadecimal digits without hyphens.

@@ -1,29 +1,22 @@
-//! Per-key slots and pauses in the memory store. `key_slots.rs` explains how slots are assigned.
-//!
-//! In a topic that is ordered or limited by key, a message needs one of its key's slots to be
-//! claimed. To *arrange* a key is to give its free slots to waiting messages, and to hold its other
-//! due ones. A [`StoredKey`] has these fields:
-//!
-//! - `head` is `None` if a slot is free. In an ordered topic, it is otherwise the message that has
-//!   the only slot. In a limited topic, it is one of the key's messages, and marks the key as full.
-//! - `turns` lists the messages that have a slot, in a limited topic.
-//! - `free_at` is the time from which a free slot may be used. Until then, the key is paused.
+//! Keys in the memory store: what a claim reads and writes, and what operators see and change. The
+//! core's `key_slots.rs` explains a key's row.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outboxd_core::failure::Pick;
-use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, KeyPauseCause, Lane, MessageId, Order, State};
+use outboxd_core::failure::Position;
+use outboxd_core::{KeyPauseCause, MessageId, State};
 
 use super::{Row, Table, is_live};
-use outboxd_store::key_slots::ArrangeMode;
-use outboxd_store::key_updates::{KeyUpdate, StoredKey};
-use outboxd_store::{KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
+use outboxd_store::key_claim::KeyChange;
+use outboxd_store::key_rows::{Chosen, DueMessage, FoundKey, FoundKeys, FoundMessage, KeySearch};
+use outboxd_store::key_updates::{KeyUpdate, KeyUpdates, StoredKey};
+use outboxd_store::{ClaimTerms, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
 
 /// A topic and one of its keys.
 pub(super) type KeyName = (String, String);
 
-pub(super) type StoredKeys = BTreeMap<KeyName, StoredKey<MessageId>>;
+pub(super) type StoredKeys = BTreeMap<KeyName, StoredKey>;
 
 impl Row {
     fn key_name(&self) -> Option<KeyName> {
@@ -48,115 +41,111 @@ impl Row {
 }
 
 impl Table {
-    /// Arranges all keys of the topics in `lanes`, and returns how many changed. A lane is one
-    /// topic's part of a claim. `pick` says whether retries may get slots.
-    pub(super) fn arrange(&mut self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> u64 {
-        lanes.iter().map(|lane| self.arrange_topic(lane, mode, pick, |_| true)).sum()
-    }
-
-    /// Passes the freed slots of these keys to their next messages. Other keys wait for a claim.
-    pub(super) fn pass_on_freed_slots(&mut self, lanes: &[Lane], keys: &[KeyName]) {
-        for lane in lanes {
-            self.arrange_topic(lane, ArrangeMode::SlotsFreed, Pick::OLDEST, |name| {
-                keys.contains(name)
-            });
+    /// Reads what a database would, but its window has all due messages. A key's place is its index
+    /// in `names`.
+    pub(super) fn read_keys(
+        &self,
+        search: &KeySearch,
+        terms: ClaimTerms,
+        names: &mut Vec<KeyName>,
+    ) -> FoundKeys {
+        let topic = &*search.lane.topic;
+        if self.paused.contains(topic) {
+            return FoundKeys::default();
         }
-    }
-
-    /// Arranges the chosen keys of one topic, and returns how many changed.
-    fn arrange_topic(
-        &mut self,
-        lane: &Lane,
-        mode: ArrangeMode,
-        pick: Pick,
-        is_chosen: impl Fn(&KeyName) -> bool,
-    ) -> u64 {
         let now = self.now();
-        // Group the topic's messages by key, and add the keys that don't exist yet.
-        let mut messages_by_key: BTreeMap<KeyName, Vec<MessageId>> = BTreeMap::new();
-        for (id, row) in self.rows.iter().filter(|(_, row)| *row.topic == *lane.topic) {
-            let Some(name) = row.key_name() else { continue };
-            if mode != ArrangeMode::SlotsFreed && row.is_due(now) {
-                self.keys.entry(name.clone()).or_insert_with(|| StoredKey::new(now));
-            }
-            messages_by_key.entry(name).or_default().push(*id);
-        }
-        let chosen: Vec<KeyName> = self
-            .keys
-            .keys()
-            .filter(|name| *name.0 == *lane.topic && is_chosen(name))
-            .cloned()
+        let keys: BTreeMap<&str, &StoredKey> = (self.keys.iter())
+            .filter_map(|((own, key), stored)| (own == topic).then_some((&**key, stored)))
             .collect();
-        let mut changed = 0;
-        for name in chosen {
-            let mut ids = messages_by_key.remove(&name).unwrap_or_default();
-            ids.sort_unstable_by_key(|id| (self.rows[id].seq, *id));
-            changed += u64::from(self.arrange_key(&name, &ids, lane.order, mode, pick, now));
+        let mut due = Vec::new();
+        let mut waiting: BTreeMap<&str, Vec<(i64, MessageId, State)>> = BTreeMap::new();
+        for (id, row) in self.rows.iter().filter(|(_, row)| row.topic == topic) {
+            let key = row.key.as_deref();
+            if let Some(key) = key.filter(|_| row.is_waiting()) {
+                waiting.entry(key).or_default().push((row.seq as i64, *id, row.state));
+            }
+            let is_wanted = !terms.only_first() || row.is_first_attempt();
+            if row.is_due(now) && is_wanted && row.lapses_after_claim() <= terms.lapses_max {
+                let is_behind = key.and_then(|key| keys.get(key)).is_some_and(|key| {
+                    let is_full = key.turns.len() as i64 >= search.per_key() && key.free_at <= now;
+                    is_full && key.head.is_some_and(|head| head != *id) && !key.turns.contains(id)
+                });
+                let position = Position { due_us: row.available_at * 1000, id: *id };
+                due.push(DueMessage { key, position, is_behind });
+            }
         }
-        changed
+        due.sort_unstable_by_key(|message| message.position);
+        let free = keys.iter().filter(|(_, key)| key.head.is_none() && key.free_at <= now);
+        let free = free.map(|(name, key)| (*name, key.free_at * 1000)).collect();
+        let Chosen { keys: chosen, keyless, mut found } =
+            KeySearch { window: i64::MAX, ..search.clone() }.choose(due, free);
+
+        let read =
+            |ids: Vec<MessageId>| Vec::from_iter(ids.into_iter().filter_map(|id| self.found(id)));
+        found.keyless = read(keyless);
+        for (name, mut ids) in chosen {
+            let stored = keys.get(name).map_or_else(|| StoredKey::new(now), |key| (*key).clone());
+            let mut waiting = waiting.remove(name).unwrap_or_default();
+            waiting.sort_unstable_by_key(|(seq, id, _)| (*seq, *id));
+            let held =
+                waiting.iter().filter(|(.., state)| *state == State::Held).map(|(_, id, _)| *id);
+            ids.extend(stored.head.iter().chain(&stored.turns));
+            ids.extend(waiting.iter().take(found.followers_per_key + 2).map(|(_, id, _)| id));
+            ids.extend(held.clone().take(search.per_key() as usize + 1));
+            let mut key = FoundKey {
+                place: names.len().to_string(),
+                version: keys.contains_key(name).then(String::new),
+                stored,
+                now,
+                messages: read(ids),
+            };
+            if let Some((oldest, newest)) = key.hidden_first_attempts(search) {
+                let first = held.filter(|id| self.rows[id].is_first_attempt());
+                let hidden =
+                    first.clone().take(oldest as usize).chain(first.rev().take(newest as usize));
+                key.messages.extend(read(hidden.collect()));
+            }
+            names.push((topic.to_owned(), name.to_owned()));
+            found.keys.push(key);
+        }
+        found
     }
 
-    /// Returns whether the key changed. `ids` are all of its messages, in publish order.
-    fn arrange_key(
-        &mut self,
-        name: &KeyName,
-        ids: &[MessageId],
-        order: Order,
-        mode: ArrangeMode,
-        pick: Pick,
-        now: i64,
-    ) -> bool {
-        let Some(stored) = self.keys.get_mut(name) else { return false };
-        let is_paused = stored.free_at > now;
-        let has_free_slot = stored.head.is_none();
-        let has_due = ids.iter().any(|id| self.rows[id].is_due(now));
-        // Select the same keys as the databases' statements do: those that can start a message, and
-        // those with due messages to hold. An idle relay holds all of those. A busy one doesn't
-        // hold messages behind a running one, because its slot is usually freed soon.
-        let can_start = has_free_slot && !is_paused;
-        let has_messages_to_hold = match mode {
-            ArrangeMode::Idle => has_due,
-            ArrangeMode::Busy => has_due && (has_free_slot || is_paused),
-            ArrangeMode::SlotsFreed => false,
-        };
-        if !can_start && !has_messages_to_hold {
-            return false;
-        }
+    fn found(&self, id: MessageId) -> Option<FoundMessage> {
+        let row = self.rows.get(&id)?;
+        Some(FoundMessage {
+            position: Position { due_us: row.available_at * 1000, id },
+            version: String::new(),
+            seq: row.seq as i64,
+            state: row.state,
+            is_due: row.available_at <= self.now(),
+            is_first: row.is_first_attempt(),
+            is_new: row.reason.is_none(),
+            lapses: row.lapses_after_claim(),
+            is_barred: self.is_cancelled(id, row),
+            has_large_headers: row.has_large_headers(),
+        })
+    }
 
-        let retries: Vec<MessageId> =
-            ids.iter().copied().filter(|id| !self.rows[id].is_first_attempt()).collect();
-        let mut messages = Vec::new();
-        for id in ids {
-            let row = &self.rows[id];
-            let is_running = row.state == State::Processing && !row.is_due(now);
-            // A message that runs without a slot started before the topic had per-key limits, and
-            // blocks nothing.
-            if is_running && !stored.has_slot(id) {
-                continue;
-            }
-            messages.push(KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) });
-        }
-        let Some(arranged) = mode.arrange(&stored.to_key(order, now, messages), &retries, pick)
-        else {
-            return false;
+    /// Writes a change except for its leases, and returns its part of `Taken::changes`.
+    pub(super) fn write_key_change(&mut self, change: &KeyChange, names: &[KeyName]) -> u64 {
+        let KeyChange { key: Some(key), plan } = change else { return 0 };
+        let now = self.now();
+        let name = &names[key.place.parse::<usize>().expect("an index")];
+        match plan.is_over {
+            true => self.keys.remove(name),
+            false => self.keys.insert(name.clone(), key.stored.clone()),
         };
-
-        for id in &arranged.given {
-            if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
-                row.state = State::Pending;
-                row.available_at = row.available_at.max(now);
-            }
-        }
-        for id in &arranged.held {
+        for id in plan.revoked.iter().chain(&plan.held) {
             self.rows.entry(*id).and_modify(Row::hold);
         }
-        stored.head = arranged.head;
-        stored.turns = arranged.turns;
-        // A key without waiting or running messages needs no row.
-        if arranged.is_over {
-            self.keys.remove(name);
+        let awaited = plan.awaited.and_then(|id| self.rows.get_mut(&id));
+        if let Some(row) = awaited.filter(|row| row.state == State::Held) {
+            row.state = State::Pending;
+            row.available_at = row.available_at.max(now);
         }
-        true
+        let messages = plan.revoked.len() + plan.held.len() + plan.awaited.iter().len();
+        messages as u64 + u64::from(change.only_changes_key())
     }
 
     /// Returns the keys with a free slot, each with the time when the slot became free or the pause
@@ -168,59 +157,28 @@ impl Table {
             .map(|(name, key)| (key.free_at, name))
     }
 
-    /// Returns whether a claim may take the message, because it needs no slot or has one.
-    pub(super) fn may_start(&self, id: MessageId, order: Order, now: i64) -> bool {
-        if order == Order::None {
-            return true;
-        }
-        let Some(name) = self.rows.get(&id).and_then(Row::key_name) else { return true };
-        self.keys.get(&name).is_some_and(|key| match order {
-            Order::Limited { .. } => {
-                // While the circuit breaker is open, only the head may start, as a probe.
-                let passes_circuit_breaker =
-                    key.failures < KEY_FAILURES_MAX || key.head == Some(id);
-                key.free_at <= now && passes_circuit_breaker && key.turns.contains(&id)
-            }
-            // Entries in `turns` date from before the topic was ordered, and must finish first.
-            _ => key.head == Some(id) && key.turns.is_empty(),
-        })
-    }
-
-    /// Applies results to their keys and returns those keys. Results of messages without a slot are
-    /// ignored.
-    pub(super) fn update_keys(
-        &mut self,
-        updates: impl IntoIterator<Item = KeyUpdate<MessageId>>,
-    ) -> Vec<KeyName> {
+    /// Applies results to their keys, and deletes the keys that are no longer needed.
+    pub(super) fn update_keys(&mut self, updates: impl IntoIterator<Item = KeyUpdate>) {
         let now = self.now();
-        let mut by_key: BTreeMap<KeyName, Vec<KeyUpdate<MessageId>>> = BTreeMap::new();
-        for update in updates {
-            let Some(name) = self.rows.get(&update.id).and_then(Row::key_name) else { continue };
-            if self.keys.get(&name).is_some_and(|key| key.has_slot(&update.id)) {
-                by_key.entry(name).or_default().push(update);
+        let updates = KeyUpdates::from_iter(updates.into_iter().map(|update| (update.id, update)));
+        let names = updates.keys().filter_map(|id| self.rows.get(id)?.key_name());
+        let mut unused = BTreeSet::new();
+        for name in BTreeSet::from_iter(names) {
+            if self
+                .keys
+                .get_mut(&name)
+                .is_some_and(|key| key.apply(&updates, now) && key.is_unused(now))
+            {
+                unused.insert(name);
             }
         }
-        for (name, updates) in &by_key {
-            self.keys
-                .entry(name.clone())
-                .and_modify(|key| key.apply(&updates.iter().collect::<Vec<_>>(), now));
+        for row in self.rows.values().filter(|row| row.state == State::Held) {
+            if unused.is_empty() {
+                return;
+            }
+            unused.retain(|(topic, key)| row.topic != *topic || row.key.as_ref() != Some(key));
         }
-        by_key.into_keys().collect()
-    }
-
-    /// Returns the consecutive target failures of a message's key.
-    pub(super) fn key_failures(&self, id: MessageId) -> u32 {
-        let name = self.rows.get(&id).and_then(Row::key_name);
-        name.and_then(|name| self.keys.get(&name)).map_or(0, |key| key.failures)
-    }
-
-    /// Returns whether a later message of a message's key waits.
-    pub(super) fn has_later_waiting(&self, id: MessageId) -> bool {
-        let Some(row) = self.rows.get(&id).filter(|row| row.key.is_some()) else { return false };
-        self.rows.values().rev().any(|other| {
-            let is_waiting = matches!(other.state, State::Pending | State::Held);
-            is_waiting && other.seq > row.seq && other.key == row.key && other.topic == row.topic
-        })
+        self.keys.retain(|name, _| !unused.contains(name));
     }
 
     /// Whether a message is dead and blocks its key.
@@ -247,7 +205,7 @@ impl Table {
     }
 
     /// Whether the message at the key's head is dead or deleted.
-    fn is_blocked(&self, key: &StoredKey<MessageId>) -> bool {
+    fn is_blocked(&self, key: &StoredKey) -> bool {
         let is_unfinished = |id| {
             self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing)
         };
@@ -303,7 +261,7 @@ impl Table {
         keys
     }
 
-    fn key_summary(&self, name: &KeyName, key: &StoredKey<MessageId>) -> KeySummary {
+    fn key_summary(&self, name: &KeyName, key: &StoredKey) -> KeySummary {
         let now = self.now();
         let head_row = key.head.and_then(|id| self.rows.get(&id));
         let head_state = head_row.map(|row| row.state);
@@ -372,7 +330,7 @@ impl Table {
     /// shortest such wait.
     pub(super) fn rate_limited_topics(&self) -> Vec<SpacedTopic> {
         let now = self.now();
-        let is_rate_limited = |key: &StoredKey<MessageId>| {
+        let is_rate_limited = |key: &StoredKey| {
             key.head.is_none()
                 && key.free_at > now
                 && key.cause.as_deref() == Some(KeyPauseCause::Rate.as_str())
@@ -400,12 +358,11 @@ impl Table {
 
     /// Counts the topic's paused keys, except those that are blocked or only rate-limited.
     pub(super) fn paused_keys(&self, topic: &str, now: i64) -> u64 {
-        let has_other_cause = |key: &StoredKey<MessageId>| {
+        let has_other_cause = |key: &StoredKey| {
             key.cause.as_deref().is_some_and(|cause| cause != KeyPauseCause::Rate.as_str())
         };
-        let is_paused = |key: &StoredKey<MessageId>| {
-            key.free_at > now && has_other_cause(key) && !self.is_blocked(key)
-        };
+        let is_paused =
+            |key: &StoredKey| key.free_at > now && has_other_cause(key) && !self.is_blocked(key);
         self.keys.iter().filter(|(name, key)| name.0 == topic && is_paused(key)).count() as u64
     }
 

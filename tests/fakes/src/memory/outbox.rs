@@ -1,35 +1,30 @@
 //! Implements [`DeliveryStore`] for the memory store. While a message is `processing`, its
 //! `available_at` is the end of its lease.
 //!
-//! A [`Lane`] is one topic's part of a claim. A *successor* is the next message of an ordered key,
-//! which a settle claims directly.
+//! A [`Lane`] is one topic's part of a claim.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
-use outboxd_core::failure::{Pick, Position, Previous};
+use outboxd_core::failure::Position;
 use outboxd_core::{
     Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, LAPSED_ERROR, LARGE_HEADERS_BYTES, Lane,
     Lease, LeaseId, LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
 };
 
-use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
-use outboxd_store::change::Change;
-use outboxd_store::claiming::{
-    ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits,
-};
-use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
-};
+use outboxd_store::change::{Change, frees_slot};
+use outboxd_store::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::effects::Effects;
-use outboxd_store::key_slots::{ArrangeMode, lanes_with_freed_slots};
+use outboxd_store::key_claim::{KeyClaim, Taken};
+use outboxd_store::key_rows::KeySearch;
 use outboxd_store::key_updates::KeyUpdate;
 use outboxd_store::lookahead::Edge;
 use outboxd_store::retries::{DelayedMessageRow, MessageTimes, decode_previous};
-use outboxd_store::row::{ignore_waiting_in_same_claim, milliseconds};
+use outboxd_store::row::milliseconds;
 use outboxd_store::text::Text;
 use outboxd_store::{ClaimTerms, Due, OutboxError, SleeperPage};
 
@@ -132,37 +127,13 @@ impl DeliveryStore for MemoryStore {
         claim(self, lanes, terms).await
     }
 
-    async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {
-        let mut table = self.table();
-        let now = table.now();
-        let mut released = 0;
-        for (id, row) in &mut table.rows {
-            let is_successor = row.lease_id == Some(lease_of_successor(successors, *id));
-            let is_recent = row.available_at + milliseconds(successors.lease) > now;
-            if is_successor && is_recent {
-                row.state = State::Pending;
-                row.attempts = row.attempts.saturating_sub(1);
-                row.available_at = now;
-                row.lease_id = None;
-                row.reason = Some(Reason::Interrupted.as_str().into());
-                released += 1;
-            }
-        }
-        self.signal.raise();
-        Ok(released)
-    }
-
-    async fn settle(
-        &self,
-        settlements: &[Settlement],
-        successors: Option<&Successors>,
-    ) -> Result<Settled, OutboxError> {
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         let changes = Change::for_settle(settlements, self.on_delivered)?;
         let effects = Effects::of(settlements);
         let publishes = effects.publishes();
-        let settled = self.apply(settlements, changes, effects, successors, |row| row.lapses = 0);
+        let settled = self.apply(settlements, changes, effects, |row| row.lapses = 0);
         // Wake the relay if it may now have something to claim.
-        if settled.leaves_free_slots(settlements) || publishes {
+        if settlements.iter().any(frees_slot) || publishes {
             self.signal.raise();
         }
         Ok(settled)
@@ -171,7 +142,7 @@ impl DeliveryStore for MemoryStore {
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         let changes = Change::for_release(released)?;
         let refund = |row: &mut Row| row.attempts = row.attempts.saturating_sub(1);
-        Ok(self.apply(released, changes, Effects::default(), None, refund).statuses)
+        Ok(self.apply(released, changes, Effects::default(), refund))
     }
 
     async fn waiting(
@@ -260,20 +231,36 @@ impl ClaimOperations for MemoryStore {
             }
         }
         claims.sort_by_key(|(claim, _)| claim.message.id);
-        ignore_waiting_in_same_claim(&mut claims);
         Ok(claims)
     }
 
-    /// Gives the keys' free slots to waiting messages, and marks the other due messages as `held`.
-    async fn arrange(
+    async fn claim_keys(
         &self,
-        lanes: &[Lane],
-        mode: ArrangeMode,
-        pick: Pick,
-        _: &Starts,
-    ) -> Result<u64, OutboxError> {
-        let (_, keyed_lanes) = split_by_key_limits(lanes);
-        Ok(self.table().arrange(&keyed_lanes, mode, pick))
+        searches: &[KeySearch],
+        terms: ClaimTerms,
+    ) -> Result<Claimed, OutboxError> {
+        let mut table = self.table();
+        let mut names = Vec::new();
+        let found = searches.iter().map(|search| table.read_keys(search, terms, &mut names));
+        let mut claim = KeyClaim::new(searches, found.collect(), terms);
+        let mut taken = Taken::default();
+        for change in claim.next_take().unwrap_or_default() {
+            taken.changes += table.write_key_change(&change, &names);
+            for id in change.plan.leased {
+                let topic = &table.rows[&id].topic;
+                let search = searches.iter().find(|search| *search.lane.topic == **topic);
+                let lane = &search.expect("only these topics were read").lane;
+                let lease_id = table.next_lease();
+                taken.claims.extend(self.lease(
+                    &mut table,
+                    Lease { id, lease_id },
+                    lane,
+                    terms.lease,
+                ));
+            }
+        }
+        claim.record(taken);
+        Ok(claim.finish())
     }
 
     /// A database reads only some ranges (*windows*) of a large backlog at a time. This store
@@ -293,7 +280,12 @@ impl ClaimOperations for MemoryStore {
 }
 
 impl Row {
-    fn has_large_headers(&self) -> bool {
+    /// Claiming a message that is still `processing` counts the expiry of its lease.
+    pub(super) fn lapses_after_claim(&self) -> u32 {
+        self.lapses.saturating_add(u32::from(self.state == State::Processing))
+    }
+
+    pub(super) fn has_large_headers(&self) -> bool {
         let bytes: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         bytes as u64 > LARGE_HEADERS_BYTES
     }
@@ -308,22 +300,12 @@ impl Table {
         terms: ClaimTerms,
         now: i64,
     ) -> bool {
-        // Claiming a message that is still `processing` counts the expiry of its lease.
-        let lapses_after_claim =
-            row.lapses.saturating_add(u32::from(row.state == State::Processing));
         *row.topic == *lane.topic
             && self.is_due_and_not_paused(row, now)
             && (!terms.only_first() || row.is_first_attempt())
             && !self.is_cancelled(id, row)
-            && self.may_start(id, lane.order, now)
-            && lapses_after_claim <= terms.lapses_max
+            && row.lapses_after_claim() <= terms.lapses_max
     }
-}
-
-/// Derives a successor's lease ID from the one that all `successors` share. Each message then has
-/// its own, as in this store's other claims.
-fn lease_of_successor(successors: &Successors, id: MessageId) -> LeaseId {
-    LeaseId(uuid::Uuid::from_u128(successors.lease_id.0.as_u128() ^ id.0.as_u128()))
 }
 
 impl MemoryStore {
@@ -336,8 +318,6 @@ impl MemoryStore {
         lease: Duration,
     ) -> Option<ClaimedMessage> {
         let now = table.now();
-        let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
-        let blocks_key = lane.order != Order::None && table.has_later_waiting(id);
         let row = table.rows.get_mut(&id)?;
         row.attempts = row.attempts.saturating_add(1);
         let lapsed = row.state == State::Processing;
@@ -362,44 +342,9 @@ impl MemoryStore {
             times,
         );
         Some((
-            Claim {
-                lapsed,
-                order: lane.order,
-                key_failures,
-                replay: previous.carryover.replay.clone(),
-                ..claim
-            },
-            Previous { blocks_key, ..previous },
+            Claim { lapsed, order: lane.order, replay: previous.carryover.replay.clone(), ..claim },
+            previous,
         ))
-    }
-
-    /// Claims the first message (`head`) of each of these keys as a successor. Only a first attempt
-    /// without lease expiries qualifies.
-    fn claim_successors(
-        &self,
-        table: &mut Table,
-        keys: &[KeyName],
-        successors: &Successors,
-    ) -> Vec<ClaimedMessage> {
-        let terms =
-            ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
-        let claim_head = |name: &KeyName| {
-            let lane = successors.lane(&name.0)?;
-            let id = table.keys.get(name)?.head?;
-            let row = table.rows.get(&id)?;
-            if row.has_large_headers() || !table.may_claim(id, row, lane, terms, table.now()) {
-                return None;
-            }
-            self.lease(
-                table,
-                Lease { id, lease_id: lease_of_successor(successors, id) },
-                lane,
-                terms.lease,
-            )
-        };
-        let mut claims = Vec::from_iter(keys.iter().filter_map(claim_head));
-        claims.sort_by_key(|(claim, _)| claim.message.id);
-        claims
     }
 
     /// Writes each change whose lease is still held, and calls `update_counters` on its row.
@@ -409,9 +354,8 @@ impl MemoryStore {
         settlements: &[Settlement],
         changes: Vec<Change>,
         effects: Effects,
-        successors: Option<&Successors>,
         update_counters: impl Fn(&mut Row),
-    ) -> Settled {
+    ) -> Vec<LeaseStatus> {
         let mut table = self.table();
         let now = table.now();
         // Effects are the follow-ups and other writes that go with the results.
@@ -429,12 +373,9 @@ impl MemoryStore {
             accepted.push(change);
         }
 
-        // Update the keys first, because a message's key is found through its row.
-        let updates = accepted
-            .iter()
-            .filter(|change| change.updates_key())
-            .map(|change| KeyUpdate::of(change.id, change));
-        let updated_keys = table.update_keys(updates);
+        // Find the keys first, because a message's key is found through its row.
+        let updates = accepted.iter().filter(|change| change.updates_key()).map(KeyUpdate::of);
+        table.update_keys(updates);
         for change in accepted {
             // If delivered messages are deleted at once, the change says `deleted`, which is no
             // `State`.
@@ -447,7 +388,6 @@ impl MemoryStore {
             update_counters(row);
         }
 
-        table.pass_on_freed_slots(&lanes_with_freed_slots(settlements), &updated_keys);
         let status = |settlement: &Settlement| {
             if held_leases.contains(&(settlement.id, settlement.lease_id)) {
                 LeaseStatus::Held
@@ -455,12 +395,7 @@ impl MemoryStore {
                 LeaseStatus::Lost
             }
         };
-        let successors = successors
-            .map(|successors| self.claim_successors(&mut table, &updated_keys, successors));
-        Settled {
-            statuses: settlements.iter().map(status).collect(),
-            successors: successors.unwrap_or_default(),
-        }
+        settlements.iter().map(status).collect()
     }
 }
 
@@ -487,7 +422,7 @@ fn write_change(row: &mut Row, state: State, change: Change, now: i64) {
     row.carryover = change.entry.carryover.clone();
 }
 
-/// Builds the claim of a leased row. The caller sets `lapsed`, `order` and `key_failures`.
+/// Builds the claim of a leased row. The caller sets `lapsed` and `order`.
 fn claim_from_row(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim {
     let mut claim = Claim {
         message: Message {

@@ -79,7 +79,7 @@ fn claim_finding(
         exhausted_topics: exhausted_topics.map(|lane| lane.topic.clone()).collect(),
         claims: claims.into_iter().map(|claim| (claim, Default::default())).collect(),
         may_find_more: more,
-        drained_plugins: Vec::new(),
+        followers: Default::default(),
     };
     planner.record_claim(&claim_request, &outcome, state.now);
     claim_request

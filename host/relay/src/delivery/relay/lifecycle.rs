@@ -17,7 +17,6 @@ use tracing::{Instrument as _, Span, info, warn};
 use super::{Relay, Stopped};
 use crate::delivery::attempt::Attempts;
 use crate::delivery::planner::Until;
-use crate::delivery::result_batch::ResultBatch;
 use crate::delivery::results::Results;
 use crate::delivery::settings::Concurrency;
 use crate::delivery::waker::Waker;
@@ -104,6 +103,7 @@ impl Relay {
             results,
             draw_jitter: self.draw_jitter.clone(),
             settle_grace: self.settings.lease,
+            advanced: Default::default(),
             running: TaskTracker::new(),
             stopping,
             outages: self.shared.outages.clone(),
@@ -114,18 +114,11 @@ impl Relay {
             suspect_gate: self.shared.suspect_gate.clone(),
         });
 
-        // The batcher writes results, and may claim their *successors* with them: the next messages
-        // of their ordered keys. It runs until `attempts` is dropped, so it gets a weak reference.
-        let weak_attempts = Arc::downgrade(&attempts);
+        // The batcher writes results. It runs until `attempts` is dropped.
         let lease = self.settings.lease;
-        let successor_claim_for = move |batch: &ResultBatch| {
-            weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease)
-        };
         let terms = RetryTerms { lease, until, stopping: attempts.stopping.clone() };
         background.spawn(
-            batcher
-                .run(terms, self.reports.clone(), end_renewals.clone(), successor_claim_for)
-                .in_current_span(),
+            batcher.run(terms, self.reports.clone(), end_renewals.clone()).in_current_span(),
         );
         Tasks { attempts, end_renewals, background }
     }

@@ -268,6 +268,7 @@ impl Relay {
         calls_max: usize,
         mode: ClaimMode,
     ) -> ClaimPlan {
+        let save_time = *attempts.results.changes.save_time.lock();
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let Some(route) = self.plugins.route(topic) else { continue };
@@ -279,6 +280,7 @@ impl Relay {
             match demands.iter_mut().find(|demand| demand.plugin == route.plugin) {
                 Some(demand) => demand.topics.push(topic),
                 None => demands.push(Demand {
+                    time_between_followers: attempts.allows_runs(&route).then_some(save_time),
                     plugin: route.plugin,
                     limits: route.limits,
                     topics: vec![topic],
@@ -376,8 +378,8 @@ impl Relay {
     ) -> Result<(), OutboxError> {
         let requested_at = Instant::now();
         // In a topic that is limited by key, a key's retries and first attempts may compete for one
-        // slot. A coin toss decides between them, because the store hands out keys' slots at
-        // intervals, and strict alternation could fall in step with those.
+        // slot. A coin toss decides between them, because strict alternation could fall in step with
+        // the order in which keys are claimed.
         let retries_win_toss = (self.draw_jitter)().share() >= 0.5;
         let mut limited_by_key = claim_request.reservations.iter().filter(|reservation| {
             reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. }))
@@ -404,13 +406,15 @@ impl Relay {
             }
         };
         *last_duration = requested_at.elapsed();
-        for (claim, previous) in &mut outcome.claims {
+        for (claim, previous) in
+            outcome.claims.iter_mut().chain(outcome.followers.values_mut().flatten())
+        {
             // The lease has replaced the message's due time. But it is among its topic's oldest.
             previous.due_for = planner.lag(&claim.message.topic).min(previous.age);
         }
         planner.record_claim(claim_request, &outcome, Instant::now());
-        let ClaimOutcome { claims, drained_plugins, .. } = outcome;
-        attempts.start(claims, &drained_plugins, requested_at).await;
+        let ClaimOutcome { claims, followers, .. } = outcome;
+        attempts.start(claims, followers, requested_at).await;
         Ok(())
     }
 

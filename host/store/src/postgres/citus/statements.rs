@@ -12,13 +12,11 @@ use crate::statement::Names;
 use crate::table::literal;
 
 /// Each slot's name, its SQL on plain PostgreSQL, and its SQL on a shard.
-const SLOTS: [(&str, &str, &str); 15] = [
+const SLOTS: [(&str, &str, &str); 13] = [
     // A key's row has the tenant of its messages, so that splitting a shard keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
     // The same column, under each table alias that the statements use.
-    ("d.tenant", "", "d.tenant, "),
-    ("due.tenant", "", "due.tenant, "),
     ("l.tenant", "", "l.tenant, "),
     ("m.tenant", "", "m.tenant, "),
     ("o.tenant", "", "o.tenant, "),
@@ -194,7 +192,7 @@ mod tests {
         let sql = statements();
 
         let tables =
-            sql.claim_by_key.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));
+            sql.take_keys.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));
         assert_eq!(
             BTreeSet::from_iter(tables),
             BTreeSet::from(["outbox_1", "outbox_control_5", "outbox_keys_2"])
@@ -211,7 +209,7 @@ mod tests {
         let sql = statements();
 
         for statement in [
-            &sql.read_key_slots,
+            &sql.take_keys,
             &sql.settle,
             &sql.settle_delete,
             &sql.free_discarded_slots,

@@ -6,7 +6,7 @@
 --   ?5 whether to take only first attempts
 --   ?6 is_from_position.sql
 -- With any other index or order, it would lock all due messages.
-select ?1, 0 as key_failures
+select ?1
 from {table} as m force index (due)
 where m.topic = ?2
     and m.phase = _binary 'live'

@@ -3,15 +3,15 @@
 --   ?1 topic
 --   ?2 maximum number of messages
 --   ?3 maximum number of lease expiries
---   ?4 has_slot.sql
+--   ?4 the slots of a key, or 0 if it is ordered
 --   ?5 whether to read only first attempts
 --   ?6 is_from_position.sql
 select
     m.id,
     m.`key`,
-    (?4) is true as has_turn,
+    coalesce(timestampdiff(microsecond, '1970-01-01', m.available_at), 0) as due_us,
     k.topic is null as is_new,
-    k.head is null or k.free_at > utc_timestamp(6) as is_free
+    (k.head <> m.id and k.free_at <= utc_timestamp(6) and json_length(k.turns) >= ?4 and instr(k.turns, hex(m.id)) = 0) is true as is_behind
 from {table} as m force index (due)
 left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`
 where m.topic = ?1
@@ -20,5 +20,6 @@ where m.topic = ?1
     and m.available_at <= utc_timestamp(6)
     and m.lapses + (m.state = 'processing') <= ?3
     and (not ?5 or {is_first_attempt})
+    and (select c.paused_at from {control} as c where c.topic = ?1 and c.`key` = '') is null
 order by m.topic, m.phase, m.available_at, m.id
 limit ?2

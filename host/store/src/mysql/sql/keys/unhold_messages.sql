@@ -1,4 +1,4 @@
--- Makes held messages pending: ?1 IDs. They are due from now, so that keys are served in rotation.
+-- Makes held messages pending: ?1 IDs. They are due from now, so that keys take turns.
 update {table} force index (primary)
 set state = 'pending', available_at = greatest(available_at, utc_timestamp(6))
 where id in (?1)

@@ -1,6 +1,7 @@
 -- Frees the key slots of discarded messages, so that their keys' next messages can run: $1 IDs.
 -- It runs after discard.sql, in the same transaction. It has to be a separate statement to see a
--- slot that a message was given while discard.sql waited for its lock.
+-- slot that a message was given while discard.sql waited for its lock. The head of a run stays if
+-- only its followers are discarded.
 with of_key as materialized (
     select m.topic, m.key, array_agg(m.id) as ids
     from {table} as m
@@ -15,7 +16,7 @@ locked as materialized (
     select k.*, o.ids
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
-        select {l.tenant}l.topic, l.key, l.turns, l.free_at
+        select {l.tenant}l.topic, l.key, l.head, l.turns, l.free_at
         from {keys} as l
         where l.topic = o.topic
             and l.key = o.key
@@ -23,14 +24,15 @@ locked as materialized (
         for no key update of l
     ) as k
 )
-insert into {keys} as k ({tenant}topic, key, turns, free_at)
+insert into {keys} as k ({tenant}topic, key, head, turns, free_at)
 select
     {l.tenant}l.topic,
     l.key,
+    case when l.head <> all (l.ids || l.turns) then l.head end,
     array(select o.id from unnest(l.turns) as o (id) where o.id <> all (l.ids)),
     greatest(l.free_at, now())
 from locked as l
 on conflict (topic, key{and_tenant}) do update
-set head = null,
+set head = excluded.head,
     turns = excluded.turns,
     free_at = excluded.free_at

@@ -1,30 +1,29 @@
--- Returns the held messages of some keys that have had no attempt yet.
+-- Returns held messages of some keys that have had no attempt yet.
 --   $1 the ctids of the keys
---   $2 for each key, whether it needs its newest message as a probe instead of its oldest ones
---   $3 maximum number of messages per key
-select asked.place, m.id::text as id, m.seq
-from unnest($1::text[], $2::boolean[]) as asked (place, is_probe)
+--   $2 and $3 how many of the oldest and of the newest, for each key
+select asked.number - 1 as number, {key_message_columns}
+from unnest($1::text[], $2::bigint[], $3::bigint[]) with ordinality as asked (place, oldest, newest, number)
 cross join lateral (select l.topic, l.key from {keys} as l where l.ctid = asked.place::tid limit 1) as k
 cross join lateral (
     (
-        select h.id, h.seq
-        from {table} as h
+        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason
+        from only {table} as h
         where h.topic = k.topic
             and h.key = k.key
             and h.state = 'held'
             and {is_first_attempt}
         order by h.seq, h.id
-        limit case when asked.is_probe then 0 else $3 end
+        limit asked.oldest
     )
     union all
     (
-        select h.id, h.seq
-        from {table} as h
+        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason
+        from only {table} as h
         where h.topic = k.topic
             and h.key = k.key
             and h.state = 'held'
             and {is_first_attempt}
         order by h.seq desc, h.id desc
-        limit case when asked.is_probe then 1 else 0 end
+        limit asked.newest
     )
-) as m
+) as o

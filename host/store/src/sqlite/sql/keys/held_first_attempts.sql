@@ -2,9 +2,10 @@
 --   ?1 the key's rowid
 --   ?2 how many of the oldest
 --   ?3 how many of the newest
+with clock (now) as materialized (select {now})
 select *
 from (
-    select o.id, o.rowid as seq
+    select {key_message_columns}
     from {table} as o
     where o.topic = (select k.topic from {keys} as k where k.rowid = ?1)
         and o.key = (select k.key from {keys} as k where k.rowid = ?1)
@@ -16,7 +17,7 @@ from (
 union all
 select *
 from (
-    select o.id, o.rowid as seq
+    select {key_message_columns}
     from {table} as o
     where o.topic = (select k.topic from {keys} as k where k.rowid = ?1)
         and o.key = (select k.key from {keys} as k where k.rowid = ?1)

@@ -1,0 +1,66 @@
+//! Decides how many *followers* a claim may lease: the messages right behind the head of an ordered
+//! key, which form a *run* with it.
+//!
+//! A follower has no slot until the result before it is saved, and is then queued like any claimed
+//! message. So a run doesn't keep a new key from starting. Waiting followers only take memory, and
+//! have the same limits as prefetched messages.
+
+use std::time::Duration;
+
+use outboxd_core::RunLimits;
+
+use super::calls::Capacity;
+use super::message::OutboxId;
+use super::plugin::PluginAccount;
+
+/// How long a run should take. That leaves a margin, since a follower is released after a second.
+const RUN_TIME: Duration = Duration::from_millis(400);
+/// A crash costs each follower an attempt, and a failure releases all of them.
+const FOLLOWERS_PER_KEY_MAX: u32 = 49;
+
+impl<M> PluginAccount<M> {
+    /// Returns the followers that a claim of `claim_size` messages may add. `save_time` is how long
+    /// the outbox takes to save a result.
+    pub(super) fn run_limits(&self, claim_size: usize, save_time: Duration) -> RunLimits {
+        let limits = &self.limits;
+        // Under a rate limit or a shared limit, only a claim gets permission to start calls. With
+        // `at_most_once`, a crash would put the followers in doubt.
+        let forbids_runs = limits.rate.is_some() || limits.shared.is_some() || limits.at_most_once;
+        let Some(call_time) = self.last_call_duration.filter(|_| !forbids_runs) else {
+            return RunLimits::default();
+        };
+        let length = RUN_TIME.div_duration_f64(call_time + save_time) as u32;
+        let fitting = limits.messages_that_fit.map_or(usize::MAX, |fitting| fitting / 2);
+        let followers = (self.prefetch.messages_max().saturating_sub(self.followers))
+            .min(fitting.saturating_sub(claim_size));
+        RunLimits {
+            followers_per_key: length.saturating_sub(1).min(FOLLOWERS_PER_KEY_MAX),
+            followers: followers as u32,
+        }
+    }
+}
+
+impl<M> Capacity<M> {
+    /// Counts followers that begin to wait, or with a negative `change`, that no longer do.
+    pub fn count_followers(&mut self, name: &str, change: isize) {
+        if let Some(plugin) = self.plugins.get_mut(name) {
+            plugin.followers = plugin.followers.saturating_add_signed(change);
+        }
+    }
+
+    /// Notes that an outbox's due messages got no slot of `waiting_plugin`. A call with a follower
+    /// then wakes the outbox when it ends, which it otherwise need not. If the relay is full, that
+    /// applies to the calls of every plugin.
+    pub(super) fn note_refusal(
+        &mut self,
+        outbox: OutboxId,
+        waiting_plugin: &str,
+        is_relay_full: bool,
+    ) {
+        for (name, plugin) in &mut self.plugins {
+            if is_relay_full || **name == *waiting_plugin {
+                plugin.outboxes.change(outbox, |account| account.was_refused = true);
+            }
+        }
+    }
+}

@@ -10,6 +10,7 @@ use outboxd_core::{AttemptRecord, Clues, Lane, Order, Reason, Settlement, Transi
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_relay::metrics::{Metered, Recent};
+use outboxd_store::delivery::DeliveryStore as _;
 use outboxd_store::{Period, Tally};
 use serde_json::json;
 
@@ -41,10 +42,7 @@ async fn settle_with_status(store: &Arc<MemoryStore>, count: u32, status: u16) {
         };
         let dead = Transition::Dead { reason: Reason::Retry, error: claim.message.id.to_string() };
         let transition = if status == 200 { Transition::Delivered } else { dead };
-        relay
-            .settle_only(&[Settlement { record, ..Settlement::of(&claim, transition) }])
-            .await
-            .unwrap();
+        relay.settle(&[Settlement { record, ..Settlement::of(&claim, transition) }]).await.unwrap();
     }
     recent.tallying.share(&**store).await;
 }

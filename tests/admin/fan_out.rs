@@ -12,6 +12,7 @@ use outboxd_core::{
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::delivery::DeliveryStore as _;
 use outboxd_store::{MessageFilter, OutboxAdmin as _};
 use serde_json::{Value, json};
 
@@ -91,7 +92,7 @@ impl FanOutFixture {
             record: AttemptRecord { digest: digest.clone(), ..AttemptRecord::of(claim.attempt) },
             ..Settlement::of(claim, transition.clone())
         });
-        self.store.settle_only(&Vec::from_iter(settlements)).await.unwrap();
+        self.store.settle(&Vec::from_iter(settlements)).await.unwrap();
     }
 
     pub async fn finished(&self, message: MemoryMessage, transition: Transition) -> MessageId {

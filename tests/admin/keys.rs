@@ -37,7 +37,7 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
     let transition =
         Transition::Dead { reason: Reason::Cancelled, error: "the account is closed".into() };
     let settlement = Settlement::of(&claim, transition);
-    store.settle_only(&[settlement]).await.expect("in memory");
+    store.settle(&[settlement]).await.expect("in memory");
     (store, claim.message.id)
 }
 
@@ -143,7 +143,7 @@ async fn the_ui_shows_why_a_limited_key_is_paused_and_a_form_resumes_it() {
         failures: Some(5),
     };
     store
-        .settle_only(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }])
+        .settle(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }])
         .await
         .expect("in memory");
     put();
@@ -204,7 +204,7 @@ async fn the_api_skips_a_second_dead_letter_within_a_minute_only_by_its_id() {
         let lanes = [Lane::new("orders", 1, Order::ByKey { on_dead: OnDead::Block })];
         let claims = store.claim_oldest(&lanes, Duration::from_secs(30), 3).await.unwrap().claims;
         let death = crate::fan_out::dead(Reason::Cancelled);
-        store.settle_only(&[Settlement::of(&claims[0], death)]).await.unwrap();
+        store.settle(&[Settlement::of(&claims[0], death)]).await.unwrap();
         claims[0].message.id
     };
     assert_eq!(skip(None).await.json()["changed"], 1);

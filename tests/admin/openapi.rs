@@ -14,6 +14,7 @@ use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_plugin::{CanaryInfo, LimitsInfo, PluginInfo};
 use outboxd_relay::metrics::{Metered, Recent};
+use outboxd_store::delivery::DeliveryStore as _;
 use outboxd_store::{OutboxAdmin as _, OutboxError, Store, StoreOptions};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::repository;
@@ -99,7 +100,7 @@ async fn populated() -> (Admin, String) {
         ..AttemptRecord::of(claim.attempt)
     };
     let dead = Transition::Dead { reason: Reason::Retry, error: "busy".into() };
-    relay.settle_only(&[Settlement { record, ..Settlement::of(&claim, dead) }]).await.unwrap();
+    relay.settle(&[Settlement { record, ..Settlement::of(&claim, dead) }]).await.unwrap();
     recent.tallying.share(&*store).await;
     store.advance(hour / 30);
     let admin = admin(store.clone(), store.stats().await.unwrap(), vec![plugin()]);

@@ -9,6 +9,7 @@ use outboxd_admin::{Admin, FleetAdmin, Outbox, Outboxes, fleet_router};
 use outboxd_core::{AttemptRecord, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::delivery::DeliveryStore as _;
 use outboxd_store::{OutboxAdmin as _, OutboxError};
 use serde_json::{Value, json};
 
@@ -59,7 +60,7 @@ async fn add_with_dead_letter(fleet: &FleetAdmin, name: &str) -> (Arc<MemoryStor
         store.claim_oldest(&lanes, Duration::from_secs(60), 3).await.unwrap().claims.remove(0);
     let dead = Transition::Dead { reason: Reason::Retry, error: MARKUP.into() };
     store
-        .settle_only(&[Settlement {
+        .settle(&[Settlement {
             record: AttemptRecord::of(claim.attempt),
             ..Settlement::of(&claim, dead)
         }])

@@ -9,6 +9,7 @@ use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Settlement, Transitio
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::OutboxAdmin as _;
+use outboxd_store::delivery::DeliveryStore as _;
 use serde_json::{Value, json};
 
 use crate::router::{TestResponse, admin, fill_in, follow, get, post_json, send, submit};
@@ -28,7 +29,7 @@ fn outbox() -> (Arc<MemoryStore>, Admin) {
 async fn settle(store: &MemoryStore, topic: &str, order: Order, transition: Transition) {
     for claim in store.claim_oldest(&[Lane::new(topic, 100, order)], HOUR, 3).await.unwrap().claims
     {
-        store.settle_only(&[Settlement::of(&claim, transition.clone())]).await.unwrap();
+        store.settle(&[Settlement::of(&claim, transition.clone())]).await.unwrap();
     }
 }
 

@@ -9,6 +9,7 @@ use outboxd_core::{
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
+use outboxd_store::delivery::DeliveryStore as _;
 use outboxd_store::{OutboxAdmin as _, Selection};
 
 use crate::overview::OneParked;
@@ -41,7 +42,7 @@ async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, 
         .unwrap()
         .claims
         .remove(0);
-    store.settle_only(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
+    store.settle(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
 }
 
 async fn waits(store: &Arc<MemoryStore>, id: MessageId) -> String {

@@ -251,7 +251,7 @@ async fn dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reaso
         .map(|reason| Transition::Dead { reason, error: "".into() });
     let batch: Vec<_> =
         claims.iter().zip(deaths).map(|(claim, death)| settlement(claim, death)).collect();
-    store.outbox.settle_only(&batch).await.unwrap();
+    store.outbox.settle(&batch).await.unwrap();
 
     store.admin.redrive(&ALL, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
 
@@ -541,7 +541,7 @@ async fn a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_rese
     for _ in 0..3 {
         let wait = Some(Wait { failing_ms: 600_000, ..Wait::default() });
         let failed = [Settlement { wait, ..settlement(&store.claim_one().await, retry(MINUTE)) }];
-        store.outbox.settle_only(&failed).await.unwrap();
+        store.outbox.settle(&failed).await.unwrap();
         assert_eq!(waits(&store).await, [[Some(1), None]], "it is not due");
         age_with_history(&store, id, 10 * MINUTE).await;
         let claim = store.claim_one().await;
@@ -568,7 +568,7 @@ async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: Test
         KeyPause { time: 10 * MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: None };
     store
         .outbox
-        .settle_only(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }])
+        .settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }])
         .await
         .unwrap();
     let (cause, left) =

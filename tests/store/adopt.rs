@@ -55,7 +55,7 @@ async fn payload(store: &Store) -> Payload {
     let bytes = claims[0].message.payload.as_bytes();
     assert!(bytes.is_empty() || shown.payload.as_deref() == Some(&*String::from_utf8_lossy(bytes)));
     let settled =
-        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     claims.into_iter().next().unwrap().message.payload
 }
@@ -159,11 +159,8 @@ async fn the_state_column_of_an_adopted_table_may_have_any_string_type() {
             [LeaseStatus::Held],
             "{column}"
         );
-        let settled = store
-            .outbox
-            .settle_only(&[settlement(&claims[0], Transition::Delivered)])
-            .await
-            .unwrap();
+        let settled =
+            store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
         assert_eq!(settled, [LeaseStatus::Held], "{column}");
     }
@@ -409,7 +406,7 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     );
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    assert_eq!(adopted.outbox.settle_only(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
+    assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
     // Our client also respects grelmicro's dedup keys, and operators can redrive the dead letters
     // of grelmicro's relay.
     let mut connection = store.postgres_connection().await;
@@ -546,7 +543,7 @@ async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
     assert_eq!(claims.len(), 2);
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    assert_eq!(adopted.outbox.settle_only(&settlements).await.unwrap(), [LeaseStatus::Held; 2]);
+    assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 2]);
 }
 
 #[tokio::test]

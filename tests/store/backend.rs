@@ -468,7 +468,7 @@ impl TestStore {
     }
 
     pub async fn settle_one(&self, claim: &Claim, transition: Transition) -> LeaseStatus {
-        self.outbox.settle_only(&[settlement(claim, transition)]).await.expect("settle")[0]
+        self.outbox.settle(&[settlement(claim, transition)]).await.expect("settle")[0]
     }
 
     pub async fn release_one(&self, claim: &Claim, after: Duration) -> LeaseStatus {
@@ -555,7 +555,7 @@ pub async fn write(outbox: &dyn DeliveryStore, settlements: &[Settlement]) -> Ve
     for _ in 0..1_000 {
         let written = match settlements.first().map(|one| &one.transition) {
             Some(Transition::Released { .. }) => outbox.release(settlements).await,
-            _ => outbox.settle_only(settlements).await,
+            _ => outbox.settle(settlements).await,
         };
         match written {
             Err(error) if error.is_locked() => {}

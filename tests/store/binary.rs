@@ -186,7 +186,7 @@ async fn copies_follow_ups_and_redrives_keep_the_bytes(store: TestStore) {
 
     store
         .outbox
-        .settle_only(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }])
+        .settle(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }])
         .await
         .unwrap();
 

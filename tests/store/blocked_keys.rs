@@ -5,7 +5,6 @@ use std::time::Duration;
 use outboxd_core::{
     KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
 };
-use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, Finished, KeyFilter, KeyState, KeySummary, Selection};
 
@@ -173,11 +172,7 @@ async fn a_skipped_key_that_is_also_paused_continues_when_the_pause_ends(store: 
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: Some(1) };
-    store
-        .outbox
-        .settle_only(&[Settlement { rest, ..settlement(&claims[0], dead()) }])
-        .await
-        .unwrap();
+    store.outbox.settle(&[Settlement { rest, ..settlement(&claims[0], dead()) }]).await.unwrap();
 
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::Yes);
 

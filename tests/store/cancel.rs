@@ -176,7 +176,7 @@ async fn a_cancel_covers_copies_but_no_topic_that_looks_like_theirs(store: TestS
     let own = store.publish_one(draft("shop/order.created").key("a")).await;
     for by_id in [false, true] {
         let id = store.publish_keyed(&["a"]).await[0];
-        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
         let in_flight = store
             .outbox
             .claim_oldest(&[lane(COPIES[0], 1)], LEASE, LAPSES_MAX)
@@ -200,7 +200,7 @@ async fn a_cancel_covers_a_copy_that_is_held_for_a_paused_key(store: TestStore) 
         let copy = vec![FollowUp::Copy { topic: COPIES[0].into() }];
         store
             .outbox
-            .settle_only(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }])
+            .settle(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }])
             .await
             .unwrap();
     }
@@ -213,7 +213,7 @@ async fn a_cancel_covers_a_copy_that_is_held_for_a_paused_key(store: TestStore) 
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Plugin), failures: None };
     store
         .outbox
-        .settle_only(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }])
+        .settle(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }])
         .await
         .unwrap();
     assert_eq!(store.state_of(undelivered_ids(&store).await[0]).await, State::Held);
@@ -226,7 +226,7 @@ async fn copies_of_a_message_that_was_in_flight_are_never_claimed(store: TestSto
     let original = store.claim_one().await;
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [0, 0, 1]);
 
-    store.outbox.settle_only(&[fan_out(&original)]).await.unwrap();
+    store.outbox.settle(&[fan_out(&original)]).await.unwrap();
 
     assert_eq!(undelivered_ids(&store).await.len(), 2);
     loop {

@@ -33,7 +33,7 @@ async fn claim_topic(store: &TestStore, topic: &str) -> Vec<Claim> {
 async fn deliver(store: &TestStore, claim: &Claim, follow_ups: Vec<FollowUp>) {
     store
         .outbox
-        .settle_only(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }])
+        .settle(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }])
         .await
         .unwrap();
 }
@@ -97,7 +97,7 @@ async fn endpoint_copies_of_a_cancelled_copy_in_flight_are_never_claimed(store: 
 
 async fn a_replace_deletes_dead_copies_and_a_cancel_leaves_them(store: TestStore) {
     replace(&store, None).await;
-    store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+    store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
     let copies = claim_copies(&store).await;
     copy_for_endpoints(&store, &copies[0]).await;
     for claim in claim_topic(&store, ENDPOINT_COPIES).await.iter().chain(&copies[1..]) {
@@ -117,7 +117,7 @@ async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_lat
     store: TestStore,
 ) {
     replace(&store, Some(Duration::ZERO)).await;
-    store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+    store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
     let failed = claim_topic(&store, COPIES[0]).await;
     store.settle_one(&failed[0], retry(Duration::ZERO)).await;
 
@@ -158,7 +158,7 @@ async fn a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it(stor
     let mut originals = Vec::new();
     for key in ["replaced", "cancelled", "by ID", "kept"] {
         originals.push(store.replace(key, draft(TOPIC), None).await.unwrap());
-        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
     }
 
     store.replace("replaced", draft(TOPIC), None).await.unwrap();

@@ -86,7 +86,7 @@ async fn a_snapshot_from_before_a_fan_out_still_cancels_the_copies(store: TestSt
     let producer = TestStore::another_connection(&store).await;
     let begin = if store.is_mysql() { "begin" } else { "begin isolation level repeatable read" };
     producer.execute(&format!("{begin}; select 1 from outbox")).await.unwrap();
-    store.outbox.settle_only(&[fan_out(&original)]).await.unwrap();
+    store.outbox.settle(&[fan_out(&original)]).await.unwrap();
 
     producer.execute(&format!("{}; commit", cancel_sql(&store, "a"))).await.unwrap();
 
@@ -99,7 +99,7 @@ async fn a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one(store: Test
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let publish_and_copy = async || {
         let id = store.publish_one(draft(TOPIC).dedup_key("d")).await;
-        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
         id
     };
     let first = publish_and_copy().await;

@@ -86,7 +86,7 @@ async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large
         assert_eq!(claimed.len(), BATCH);
         let settlements: Vec<_> =
             claimed.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-        store.outbox.settle_only(&settlements).await.expect("settled");
+        store.outbox.settle(&settlements).await.expect("settled");
         if measured.is_none() {
             vacuum_is_over(&mut connection).await;
         }

@@ -41,7 +41,7 @@ async fn a_pooler_in_session_mode_needs_no_configuration() {
     let claims =
         relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     let settled =
-        relay.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!(settled, [LeaseStatus::Held]);
     assert_eq!(finding(&options, "pooler").await.verdict, Verdict::Ok);

@@ -212,7 +212,7 @@ impl Run {
                         }
                     })
                     .collect();
-                format!("{:?}", outbox.settle_only(&settlements).await.expect("settle"))
+                format!("{:?}", outbox.settle(&settlements).await.expect("settle"))
             }
             Operation::Release { leases, after } => {
                 let after = minutes(*after);

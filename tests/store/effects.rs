@@ -47,7 +47,7 @@ mod tables {
 
         let settled = store
             .outbox
-            .settle_only(&[settlement_with(
+            .settle(&[settlement_with(
                 &claim,
                 Transition::Delivered,
                 vec![copy(), new_message("", "{}")],

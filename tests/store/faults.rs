@@ -130,7 +130,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
         async { (unavailable(claim(&store).await), Instant::now()) },
         async {
             (
-                unavailable(store.outbox.settle_only(std::slice::from_ref(&delivered)).await),
+                unavailable(store.outbox.settle(std::slice::from_ref(&delivered)).await),
                 Instant::now(),
             )
         },
@@ -146,7 +146,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     until_it_works(&store).await;
     // The first settle may have been written before the connection closed. If so, the second one
     // finds its lease lost.
-    let again = store.outbox.settle_only(&[delivered]).await.unwrap();
+    let again = store.outbox.settle(&[delivered]).await.unwrap();
     let state = store.admin.show(claims[0].message.id).await.unwrap().unwrap().summary.state;
     assert!(
         state == "delivered" && (again == [LeaseStatus::Held] || again == [LeaseStatus::Lost]),
@@ -171,7 +171,7 @@ async fn after_a_claim_finds_its_connection_dead_a_settle_uses_a_new_one() {
     unavailable(claim(&store).await);
 
     let delivered = settlement(&claims[0], Transition::Delivered);
-    assert_eq!(store.outbox.settle_only(&[delivered]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle(&[delivered]).await.unwrap(), [LeaseStatus::Held]);
     claim(&store).await.unwrap();
 }
 
@@ -240,7 +240,7 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
 
     let renewed = store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap();
     let settled =
-        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!([renewed, settled].concat(), [LeaseStatus::Held; 2]);
     assert!(slow.iter().all(|claim| !claim.is_finished()), "the claims were not slow");
@@ -472,9 +472,7 @@ async fn a_commit_that_waits_for_a_lost_standby_is_unknown_and_leaves_no_session
         let store = Store::connect(&options).await.unwrap();
         let claims = claim(&store).await.unwrap();
 
-        unavailable(
-            store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await,
-        );
+        unavailable(store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await);
         assert_eq!(count_waiting().await, 1);
         store.outbox.due_topics().await.unwrap();
 

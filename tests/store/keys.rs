@@ -7,7 +7,6 @@ use outboxd_core::{
     Claim, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
     Transition,
 };
-use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::Claimed;
 use outboxd_store::{Changed, ClaimTerms, KeyFilter, KeyState};
 
@@ -181,7 +180,7 @@ async fn a_held_message_is_not_due_but_its_free_key_is(store: TestStore) {
 pub async fn deliver_and_pause_key(store: &TestStore, claim: &Claim, rest: Duration) {
     let rest = KeyPause { time: rest, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
     let settled = Settlement { rest, ..settlement(claim, Transition::Delivered) };
-    assert_eq!(store.outbox.settle_only(&[settled]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle(&[settled]).await.unwrap(), [LeaseStatus::Held]);
 }
 
 pub async fn a_key_is_paused_as_long_as_its_settlement_says(store: TestStore) {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use outboxd_core::{Attempt, LeaseStatus, State, Transition};
-use outboxd_fakes::Shortcuts as _;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, held, on_every_store, settlement};
 
@@ -162,7 +161,7 @@ async fn an_old_lease_is_lost_even_in_one_settle_with_the_new_one(store: TestSto
 
     let statuses = store
         .outbox
-        .settle_only(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)])
+        .settle(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)])
         .await
         .unwrap();
 

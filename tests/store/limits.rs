@@ -6,7 +6,6 @@ use std::time::Duration;
 use outboxd_core::{
     Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
 };
-use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::Unaudited as _;
 use outboxd_store::{Changed, KeyState, Selection};
 
@@ -49,7 +48,7 @@ mod databases {
 impl TestStore {
     pub async fn settle_with(&self, claim: &Claim, transition: Transition, rest: KeyPause) {
         let settled = Settlement { rest, ..settlement(claim, transition) };
-        assert_eq!(self.outbox.settle_only(&[settled]).await.unwrap(), [LeaseStatus::Held]);
+        assert_eq!(self.outbox.settle(&[settled]).await.unwrap(), [LeaseStatus::Held]);
     }
 }
 
@@ -144,7 +143,7 @@ async fn messages_that_are_settled_together_each_free_a_slot(store: TestStore) {
 
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    store.outbox.settle_only(&settlements).await.unwrap();
+    store.outbox.settle(&settlements).await.unwrap();
 
     assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), published[2..]);
 }
@@ -237,7 +236,7 @@ async fn a_slot_is_freed_if_its_message_died_while_the_topic_was_ordered(store: 
     let published = store.publish_keyed(&["a"; 2]).await;
     let first = store.claim_by_key(9, Order::Limited { per_key: 1 }).await;
     let died = Settlement { order: BLOCK, ..settlement(&first[0], dead()) };
-    assert_eq!(store.outbox.settle_only(&[died]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle(&[died]).await.unwrap(), [LeaseStatus::Held]);
 
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::Yes);
 

@@ -234,7 +234,7 @@ async fn a_slot_stays_free_for_a_message_that_was_locked_during_the_claim() {
     let claims = arranged().await;
     let ended: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    store.outbox.settle_only(&ended).await.expect("settle");
+    store.outbox.settle(&ended).await.expect("settle");
     let mut other = store.postgres_connection().await;
     let mut other = other.begin().await.unwrap();
     let locks = "select id from shop.outbox where id = $1 for update";
@@ -257,7 +257,7 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let rest = KeyPause { failures: Some(3), ..KeyPause::default() };
     store
         .outbox
-        .settle_only(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }])
+        .settle(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }])
         .await
         .expect("settle");
     let mut other = store.postgres_connection().await;

@@ -50,7 +50,7 @@ async fn assert_round_trip(options: &StoreOptions, payload: &str) {
     assert_eq!(claims.len(), 1, "{name}");
     assert_eq!(claims[0].message.payload.as_bytes(), payload.as_bytes(), "{name}");
     let settled =
-        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     store.admin.pause("t").await.unwrap();
     assert_eq!(store.admin.stats().await.unwrap()[0].delivered, 1, "{name}");

@@ -259,7 +259,7 @@ impl Fixture {
                 let transition =
                     if is_good { Transition::Delivered } else { random_transition(rng) };
                 let status =
-                    self.outbox.outbox.settle_only(&[settled(&claim, transition)]).await.unwrap();
+                    self.outbox.outbox.settle(&[settled(&claim, transition)]).await.unwrap();
                 assert_eq!(status, [LeaseStatus::Held]);
                 if is_good {
                     good.remove(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));

@@ -207,7 +207,7 @@ async fn results_of_a_key_that_are_settled_together_are_combined(store: TestStor
 
     let longer = tells(&claims[0], MINUTE, KeyPauseCause::Plugin, 0);
     let shorter = tells(&claims[1], MINUTE / 2, KeyPauseCause::RetryAfter, KEY_FAILURES_MAX);
-    store.outbox.settle_only(&[longer, shorter]).await.unwrap();
+    store.outbox.settle(&[longer, shorter]).await.unwrap();
 
     let keys = store.admin.keys(&KeyFilter::default(), 9).await.unwrap();
     assert_eq!(keys[0].reason.as_deref(), Some("plugin"), "the longest rest says why");

@@ -65,7 +65,7 @@ async fn many_relays_share_two_server_connections() {
                         .map(|claim| settlement(claim, Transition::Delivered))
                         .collect();
                     assert_eq!(
-                        relay.outbox.settle_only(&settled).await.unwrap(),
+                        relay.outbox.settle(&settled).await.unwrap(),
                         vec![LeaseStatus::Held; settled.len()]
                     );
                     mine.extend(claims.into_iter().map(|claim| claim.message.id));
@@ -340,7 +340,7 @@ async fn a_busy_pooler_gets_no_session_state_whether_or_not_it_is_declared() {
                     .claims;
                 let settled = relay
                     .outbox
-                    .settle_only(&[settlement(&claims[0], Transition::Delivered)])
+                    .settle(&[settlement(&claims[0], Transition::Delivered)])
                     .await
                     .unwrap();
                 relay.admin.stats().await.unwrap();

@@ -97,7 +97,7 @@ async fn relay(url: &str) {
         store.outbox.renew(&held, LEASE).await.expect("renew");
         let settled: Vec<_> =
             claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-        for status in store.outbox.settle_only(&settled).await.expect("settle") {
+        for status in store.outbox.settle(&settled).await.expect("settle") {
             println!("settled {status:?}");
         }
     }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use outboxd_core::{
     AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition,
 };
-use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{Event, Extent, Fact, Intervention, Period, Scanned, Search, Selection, Tally};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, on_every_store, retry};
@@ -191,7 +190,7 @@ async fn a_listed_message_has_its_failure_cause_and_a_full_read_has_its_large_pa
     let record = AttemptRecord { clues: Some(clues.into()), ..AttemptRecord::of(claim.attempt) };
     store
         .outbox
-        .settle_only(&[Settlement { record, ..Settlement::of(&claim, retry(HOUR)) }])
+        .settle(&[Settlement { record, ..Settlement::of(&claim, retry(HOUR)) }])
         .await
         .unwrap();
     let fresh = store.publish_one(draft(TOPIC)).await;

@@ -66,7 +66,7 @@ async fn an_error_with_characters_outside_the_encoding_is_escaped_and_its_batch_
         settlement(&claims[2], failed("caf\u{e9}")),
     ];
 
-    let statuses = store.outbox.settle_only(&settlements).await.unwrap();
+    let statuses = store.outbox.settle(&settlements).await.unwrap();
 
     assert_eq!(statuses, [LeaseStatus::Held; 3]);
     let odd = store.show(claims[0].message.id).await;
@@ -160,7 +160,7 @@ async fn a_delivered_message_that_another_table_refers_to_is_kept_and_the_others
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
 
-    let statuses = store.outbox.settle_only(&settlements).await.unwrap();
+    let statuses = store.outbox.settle(&settlements).await.unwrap();
 
     assert_eq!(statuses, [LeaseStatus::Held; 3]);
     // The next purge, which comes every minute, deletes the others.
@@ -264,7 +264,7 @@ async fn a_failing_trigger_on_mysql_rejects_only_its_row() {
             format!("create trigger write_back after update on outbox for each row {body}");
         store.execute(&format!("set sql_mode = 'STRICT_ALL_TABLES'; {trigger}")).await.unwrap();
 
-        let error = store.outbox.settle_only(&delivered).await.unwrap_err();
+        let error = store.outbox.settle(&delivered).await.unwrap_err();
 
         assert!(error.is_refused() && error.reason().contains(code), "{error:?}");
         store.execute("drop trigger write_back").await.unwrap();

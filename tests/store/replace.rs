@@ -157,7 +157,7 @@ async fn a_replacement_unblocks_a_subscriber_whose_copy_is_dead(store: TestStore
     for payload in ["1", "2"] {
         store.replace("r", draft(TOPIC).payload(payload), None).await.unwrap();
         store.complete_cancellations().await;
-        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
 
         let copies = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
 
@@ -169,7 +169,7 @@ async fn a_replacement_unblocks_a_subscriber_whose_copy_is_dead(store: TestStore
 async fn a_replacement_supersedes_waiting_copies(store: TestStore) {
     for payload in ["1", "2", "3"] {
         store.replace("r", draft(TOPIC).payload(payload), None).await.unwrap();
-        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
     }
 
     let copies = claim_copies(&store).await;

@@ -8,7 +8,6 @@ use outboxd_core::{
     Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason,
     Settlement, State, Transition,
 };
-use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::Waiting;
 use outboxd_store::{ClaimTerms, Selection, SleeperPage};
 
@@ -91,7 +90,7 @@ impl TestStore {
         while failed.len() < count {
             let claims = self.claim_picking(Pick::OLDEST, 500, order).await.0;
             self.outbox
-                .settle_only(&Vec::from_iter(
+                .settle(&Vec::from_iter(
                     claims.iter().map(|claim| settlement(claim, retry(MINUTE))),
                 ))
                 .await
@@ -365,7 +364,7 @@ async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestSt
 
     store
         .outbox
-        .settle_only(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE)))))
+        .settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE)))))
         .await
         .unwrap();
 
@@ -410,7 +409,7 @@ async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: T
         [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)]
     {
         let result = [Settlement { events: vec![event.clone()], ..settlement(claim, dead()) }];
-        assert_eq!(store.outbox.settle_only(&result).await.unwrap(), [status]);
+        assert_eq!(store.outbox.settle(&result).await.unwrap(), [status]);
     }
 
     let [event] = &store.claim(9).await[..] else { panic!("one event was published") };

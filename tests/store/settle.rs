@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use outboxd_core::{Attempt, AttemptRecord, LeaseStatus, Reason, Settlement, State, Transition};
-use outboxd_fakes::Shortcuts as _;
 use outboxd_store::OnDelivered;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, on_every_store, retry, settlement};
@@ -87,7 +86,7 @@ async fn one_settle_writes_many_results_and_returns_their_statuses_in_order(stor
     // The settlements are not in the order of their ids, and one of them has lost its lease.
     let statuses = store
         .outbox
-        .settle_only(&[
+        .settle(&[
             settlement(&claims[3], dead()),
             settlement(&claims[2], Transition::Delivered),
             settlement(&claims[0], Transition::Delivered),
@@ -103,7 +102,7 @@ async fn one_settle_writes_many_results_and_returns_their_statuses_in_order(stor
         states.push(store.state_of(claim.message.id).await);
     }
     assert_eq!(states, [State::Delivered, State::Pending, State::Dead, State::Dead]);
-    assert!(store.outbox.settle_only(&[]).await.unwrap().is_empty());
+    assert!(store.outbox.settle(&[]).await.unwrap().is_empty());
 }
 
 /// A plan that compares each row with each settlement takes more than twice the statement timeout.
@@ -114,7 +113,7 @@ async fn thousands_of_results_are_settled_before_their_statement_times_out(store
         let settlements: Vec<_> =
             claims.iter().map(|claim| settlement(claim, transition.clone())).collect();
 
-        let statuses = store.outbox.settle_only(&settlements).await.unwrap();
+        let statuses = store.outbox.settle(&settlements).await.unwrap();
 
         assert_eq!(statuses, vec![LeaseStatus::Held; 6000]);
     }
@@ -181,7 +180,7 @@ async fn delivered_rows_are_deleted_if_asked(store: TestStore) {
 
     let statuses = store
         .outbox
-        .settle_only(&[
+        .settle(&[
             settlement(&claims[0], Transition::Delivered),
             settlement(&claims[1], dead()),
             stale,
@@ -203,7 +202,7 @@ async fn a_row_to_delete_whose_lease_was_lost_is_kept(store: TestStore) {
         [0, 1, 2].map(|n: usize| settlement(&claims[n], Transition::Delivered));
     let stale = Settlement { lease_id: claims[0].lease_id, ..third };
 
-    let statuses = store.outbox.settle_only(&[first, second, stale]).await.unwrap();
+    let statuses = store.outbox.settle(&[first, second, stale]).await.unwrap();
 
     assert_eq!(statuses, [LeaseStatus::Held, LeaseStatus::Held, LeaseStatus::Lost]);
     assert!(store.admin.show(ids[0]).await.unwrap().is_none());
@@ -232,7 +231,7 @@ async fn history_keeps_the_last_twenty_attempts_and_stays_small(store: TestStore
         };
         store
             .outbox
-            .settle_only(&[Settlement { record, ..Settlement::of(&claim, transition) }])
+            .settle(&[Settlement { record, ..Settlement::of(&claim, transition) }])
             .await
             .unwrap();
     }
@@ -281,7 +280,7 @@ async fn no_error_text_makes_a_settle_fail(store: TestStore) {
         };
 
         let settlement = Settlement { record, ..Settlement::of(&claim, transition) };
-        let status = store.outbox.settle_only(&[settlement]).await.unwrap();
+        let status = store.outbox.settle(&[settlement]).await.unwrap();
 
         assert_eq!(status, [LeaseStatus::Held], "{error:?}");
         let expected = outboxd_core::safe_text(error, outboxd_core::ERROR_BYTES_MAX);
@@ -309,7 +308,7 @@ async fn releases_and_settles_are_not_mixed_up(store: TestStore) {
         error: String::new(),
     };
 
-    let settled = store.outbox.settle_only(&[settlement(&claim, released)]).await;
+    let settled = store.outbox.settle(&[settlement(&claim, released)]).await;
     let given_back = store.outbox.release(&[settlement(&claim, Transition::Delivered)]).await;
 
     assert!(settled.as_ref().is_err_and(|error| error.is_broken()));
@@ -328,7 +327,7 @@ async fn each_message_of_a_batch_gets_its_own_history_entry(store: TestStore) {
         result.record.took = Duration::from_millis(took_ms);
     }
 
-    store.outbox.settle_only(&results).await.unwrap();
+    store.outbox.settle(&results).await.unwrap();
 
     for (took_ms, result) in (0..).zip(&results) {
         assert_eq!(store.show(result.id).await.history[0].took_ms, took_ms);

@@ -101,9 +101,9 @@ impl<'s> Case<'s> {
                 .renew(&self.claim.iter().map(held).collect::<Vec<_>>(), LEASE)
                 .await
                 .map(drop),
-            Deliver => outbox.settle_only(&to(Transition::Delivered)).await.map(drop),
-            Retry => outbox.settle_only(&to(retry(LEASE))).await.map(drop),
-            DeadLetter => outbox.settle_only(&to(dead())).await.map(drop),
+            Deliver => outbox.settle(&to(Transition::Delivered)).await.map(drop),
+            Retry => outbox.settle(&to(retry(LEASE))).await.map(drop),
+            DeadLetter => outbox.settle(&to(dead())).await.map(drop),
             Release => {
                 let error = "the relay stops".into();
                 let released = Transition::Released {

@@ -1,10 +1,10 @@
-//! Shorter forms of a claim and a settle, for tests that don't care about the details.
+//! A shorter form of a claim, for tests that don't care about the details.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::Pick;
-use outboxd_core::{Claim, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Claim, Lane};
 
 use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{ClaimTerms, OutboxError};
@@ -28,13 +28,6 @@ pub trait Shortcuts: DeliveryStore {
             self.claim(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?;
         let claims = claimed.claims.into_iter().map(|(claim, _)| claim).collect();
         Ok(Claims { claims, more: claimed.more })
-    }
-
-    async fn settle_only(
-        &self,
-        settlements: &[Settlement],
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        self.settle(settlements).await
     }
 }
 

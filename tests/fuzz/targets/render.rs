@@ -15,6 +15,7 @@ use outboxd_core::{Lane, OnDead, Order};
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::{MemoryMessage, MemoryStore};
 use outboxd_store::OutboxAdmin as _;
+use outboxd_store::delivery::DeliveryStore as _;
 use scraper::Html;
 use tower::ServiceExt as _;
 
@@ -102,7 +103,7 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     };
     let transition = Transition::Dead { reason: Reason::Trap, error: text.into() };
     let settlement = Settlement { record, ..Settlement::of(claim, transition) };
-    let settled = store.settle_only(&[settlement]).await.expect("the memory store answers");
+    let settled = store.settle(&[settlement]).await.expect("the memory store answers");
     assert_eq!(settled, [LeaseStatus::Held]);
 }
 

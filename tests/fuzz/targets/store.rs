@@ -269,7 +269,7 @@ impl Run {
         }];
         let settled = match is_release {
             true => self.store.release(&settlement).await,
-            false => self.store.settle_only(&settlement).await,
+            false => self.store.settle(&settlement).await,
         };
         let status = self.status(held);
         assert_eq!(settled.expect("the memory store answers"), [status]);

@@ -36,11 +36,7 @@ async fn attempt(store: &TestStore, transition: Transition, status: u16, respons
     let response_excerpt = Some(response.into());
     let record =
         AttemptRecord { http_status, response_excerpt, ..AttemptRecord::of(claim.attempt) };
-    store
-        .outbox
-        .settle_only(&[Settlement { record, ..settlement(&claim, transition) }])
-        .await
-        .unwrap();
+    store.outbox.settle(&[Settlement { record, ..settlement(&claim, transition) }]).await.unwrap();
 }
 
 /// The columns that the test selects from the view.

@@ -35,7 +35,7 @@ async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
         .await
         .unwrap()
         .claims;
-    outbox.settle_only(&[settlement(&claims[0], dead())]).await.unwrap();
+    outbox.settle(&[settlement(&claims[0], dead())]).await.unwrap();
     admin.pause(TOPIC).await.unwrap();
 
     assert_eq!(admin.stats().await.unwrap()[0].blocked_keys, 1);

@@ -75,12 +75,7 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
         StoreOptions { url, statement_timeout: Duration::from_secs(1), ..store.options.clone() };
     let relay = Store::connect(&options).await.unwrap();
     let is_unavailable = async || {
-        relay
-            .outbox
-            .settle_only(&delivered)
-            .await
-            .as_ref()
-            .is_err_and(|error| error.is_unavailable())
+        relay.outbox.settle(&delivered).await.as_ref().is_err_and(|error| error.is_unavailable())
     };
 
     server.execute("set global read_only = 1").unwrap();
@@ -136,14 +131,12 @@ async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
         .await;
     }
 
-    assert!(
-        store.outbox.settle_only(&delivered).await.as_ref().is_err_and(|error| error.is_locked())
-    );
-    assert_eq!(store.outbox.settle_only(&delivered[1..]).await.unwrap(), [LeaseStatus::Held; 2]);
+    assert!(store.outbox.settle(&delivered).await.as_ref().is_err_and(|error| error.is_locked()));
+    assert_eq!(store.outbox.settle(&delivered[1..]).await.unwrap(), [LeaseStatus::Held; 2]);
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[5]]);
     run(&mut forgotten, "rollback").await;
 
-    assert_eq!(store.outbox.settle_only(&delivered[..1]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle(&delivered[..1]).await.unwrap(), [LeaseStatus::Held]);
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[3]]);
 }
 
@@ -198,7 +191,7 @@ async fn results_that_are_larger_than_a_packet_together_are_written() {
     };
     let results: Vec<_> = store.claim(1200).await.iter().map(died).collect();
 
-    assert_eq!(store.outbox.settle_only(&results).await.unwrap(), [LeaseStatus::Held; 1200]);
+    assert_eq!(store.outbox.settle(&results).await.unwrap(), [LeaseStatus::Held; 1200]);
 
     assert_eq!(store.admin.stats().await.unwrap()[0].dead, 1200);
 }

@@ -110,9 +110,7 @@ async fn no_operation_of_a_relay_grows_with_the_table_whatever_its_statistics_sa
             assert_reads_at_most(&store, 500, "renew", outbox.renew(&leases, LEASE)).await.unwrap();
             let results: Vec<_> =
                 claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-            assert_reads_at_most(&store, 500, "settle", outbox.settle_only(&results))
-                .await
-                .unwrap();
+            assert_reads_at_most(&store, 500, "settle", outbox.settle(&results)).await.unwrap();
         }
         assert_reads_at_most(&store, 500, "ordered topics", admin.ordered_topics()).await.unwrap();
         assert_reads_at_most(

@@ -47,7 +47,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_read_only_error(outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await);
     assert_read_only_error(outbox.due_topics().await);
     assert_read_only_error(outbox.renew(&[held(&claim)], LEASE).await);
-    assert_read_only_error(outbox.settle_only(&delivered).await);
+    assert_read_only_error(outbox.settle(&delivered).await);
     assert_read_only_error(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
     assert_read_only_error(admin.pause(TOPIC).await);
     assert_read_only_error(admin.ping().await);
@@ -69,7 +69,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_eq!(store.state_of(claim.message.id).await, State::Processing, "reading still works");
 
     server.execute("set global read_only = 0").unwrap();
-    assert_eq!(outbox.settle_only(&delivered).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(outbox.settle(&delivered).await.unwrap(), [LeaseStatus::Held]);
 
     // A switchover locks the tables first, so a claim can start on a primary and end on a replica.
     let patient =

@@ -152,7 +152,7 @@ impl Tenant {
 
     async fn settle(&self, claim: &Claim, transition: Transition) {
         let statuses =
-            self.store.outbox.settle_only(&[settlement(claim, transition)]).await.expect("settle");
+            self.store.outbox.settle(&[settlement(claim, transition)]).await.expect("settle");
         assert_eq!(statuses, [LeaseStatus::Held]);
     }
 

@@ -92,6 +92,7 @@ mod tests {
     use outboxd_fakes::Shortcuts as _;
     use outboxd_fakes::{MemoryMessage, MemoryStore};
     use outboxd_store::MessageFilter;
+    use outboxd_store::delivery::DeliveryStore as _;
     use tokio::time::sleep;
     use tokio_util::sync::CancellationToken;
 
@@ -115,7 +116,7 @@ mod tests {
             .claims
             .remove(0);
         let transition = Transition::Delivered;
-        store.settle_only(&[Settlement::of(&claim, transition)]).await.unwrap();
+        store.settle(&[Settlement::of(&claim, transition)]).await.unwrap();
         store
     }
 

@@ -201,6 +201,7 @@ mod tests {
     use outboxd_fakes::Shortcuts as _;
     use outboxd_fakes::Unaudited as _;
     use outboxd_fakes::{MemoryMessage, MemoryStore, NoPlugins};
+    use outboxd_store::delivery::DeliveryStore as _;
     use outboxd_store::{NewEndpoint, new_endpoint_secret};
     use tokio::time::Instant;
 
@@ -252,7 +253,7 @@ mod tests {
             .remove(0);
         let retry =
             Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
-        store.settle_only(&[Settlement::of(&claim, retry)]).await.unwrap();
+        store.settle(&[Settlement::of(&claim, retry)]).await.unwrap();
         let fleet = FleetMetrics::default();
         let mut sums = Sums::default();
         let snapshot = Arc::<ArcSwap<Snapshot>>::default();

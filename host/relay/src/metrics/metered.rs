@@ -405,7 +405,7 @@ mod tests {
             .remove(0);
 
         let transition = Transition::Dead { reason: Reason::Cancelled, error: "gone".into() };
-        store.settle_only(&[settlement(&claim, transition)]).await.unwrap();
+        store.settle(&[settlement(&claim, transition)]).await.unwrap();
 
         assert_eq!(recent.failures()[0].topic, "one-more");
     }
@@ -448,7 +448,7 @@ mod tests {
         let fresh = store.claim_oldest(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
         let failed = Transition::Dead { reason: Reason::Cancelled, error: "late".into() };
         for (claim, transition) in [(stale, failed), (fresh, Transition::Delivered)] {
-            store.settle_only(&[settlement(&claim, transition)]).await.unwrap();
+            store.settle(&[settlement(&claim, transition)]).await.unwrap();
         }
     }
 
@@ -497,7 +497,7 @@ mod tests {
             KeyPauseCause::Failures,
             KeyPauseCause::Rate,
         ] {
-            store.settle_only(&[claim(cause).await]).await.unwrap();
+            store.settle(&[claim(cause).await]).await.unwrap();
         }
         let transition = Transition::Released {
             after: Duration::ZERO,

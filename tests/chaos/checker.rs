@@ -55,6 +55,7 @@ pub fn check(evidence: &Evidence) -> Verdict {
     check_commits(evidence, &mut verdict);
     check_phantoms(evidence, &deliveries, &mut verdict);
     check_order(evidence, &deliveries, &mut verdict);
+    check_runs(evidence, &mut verdict);
 
     let mut by_fault: HashMap<usize, usize> = HashMap::new();
     for id in &evidence.database.orders {
@@ -127,6 +128,30 @@ fn check_order(
             verdict.broken.push(format!(
                 "{later}: handed over before {earlier}, the one before it of its key, was settled"
             ));
+        }
+    }
+}
+
+/// Checks that with `batch.runs`, no message is first accepted or settled before the previous one
+/// of its key.
+fn check_runs(evidence: &Evidence, verdict: &mut Verdict) {
+    let accepted = evidence.deliveries.iter().enumerate().filter(|(_, it)| it.accepted);
+    let first_accepted = HashMap::<_, _>::from_iter(accepted.rev().map(|(at, it)| (it.id, at)));
+    let settled = |id| evidence.database.rows.get(id).and_then(|row| row.delivered_at);
+    for [earlier, later] in evidence.commits.in_runs.values().flat_map(|ids| ids.array_windows()) {
+        let (Some(first), Some(second)) = (first_accepted.get(earlier), first_accepted.get(later))
+        else {
+            continue;
+        };
+        verdict.in_one_batch +=
+            usize::from(evidence.deliveries[*first].at == evidence.deliveries[*second].at);
+        let is_settled_early = settled(later)
+            .zip(settled(earlier))
+            .is_some_and(|(later, earlier)| later + Duration::from_millis(2) < earlier);
+        if second < first || is_settled_early {
+            verdict
+                .broken
+                .push(format!("{later}: it overtook {earlier}, the one before it of its key"));
         }
     }
 }
@@ -362,6 +387,26 @@ mod tests {
         let early = handed_over_at(110);
         assert!(sound.is_clean() && sound.in_order == 1, "{sound:?}");
         assert_eq!(early.broken.len(), 1);
+    }
+
+    #[test]
+    fn a_message_of_a_run_that_is_accepted_or_settled_first_is_broken() {
+        for (accepts_first, settled_at, broken) in
+            [(false, 120, 0), (true, 120, 1), (false, 110, 1)]
+        {
+            let (first, mut evidence) = delivered_once();
+            let second = Uuid::from_u128(8);
+            let row =
+                Row { delivered_at: Some(at(settled_at)), ..row(&mut evidence, first).clone() };
+            evidence.database.rows.insert(second, row);
+            evidence.database.orders.insert(second);
+            evidence.commits.in_runs = [("key".to_owned(), vec![first, second])].into();
+            evidence.deliveries.insert(usize::from(!accepts_first), delivery(second, 1, 100));
+
+            let verdict = check(&evidence);
+
+            assert_eq!((verdict.broken.len(), verdict.in_one_batch), (broken, 1));
+        }
     }
 
     #[test]

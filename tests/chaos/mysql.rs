@@ -35,6 +35,7 @@ fn nothing_is_lost_when_relays_server_and_network_fail() {
             RareEvent::UnknownSettle,
             RareEvent::Duplicate,
             RareEvent::InOrder,
+            RareEvent::InOneBatch,
         ];
         run_round(&Server::mysql(), &FAULTS, seed).require_events(&rare)
     });

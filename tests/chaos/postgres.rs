@@ -39,6 +39,7 @@ fn nothing_is_lost_when_relays_and_database_are_killed() {
             RareEvent::UnknownSettle,
             RareEvent::Duplicate,
             RareEvent::InOrder,
+            RareEvent::InOneBatch,
         ])
     });
 }

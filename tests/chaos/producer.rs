@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::stage::{ORDERED_TOPIC, TOPIC};
+use crate::stage::{ORDERED_TOPIC, RUNS_TOPIC, TOPIC};
 
 const PAYLOAD: &str = r#"{"article":"lamp","price":42.50}"#;
 /// A producer gives up on a connection or a transaction after this time.
@@ -34,6 +34,8 @@ pub struct CommitResults {
     pub rolled_back: Vec<Uuid>,
     /// The committed messages of each key, in the order of their transactions.
     pub in_order: HashMap<String, Vec<Uuid>>,
+    /// The same for the topic with `batch.runs`.
+    pub in_runs: HashMap<String, Vec<Uuid>>,
 }
 
 impl CommitLog {
@@ -183,15 +185,20 @@ impl SalesDatabase for sqlx::MySql {
     }
 }
 
-/// Where a sale's messages go. With a key, they go to the ordered topic.
+/// Where a sale's messages go. With a key, they go to an ordered topic.
 #[derive(Default)]
 pub struct Route {
     key: Option<String>,
+    is_for_runs: bool,
 }
 
 impl Route {
     fn topic(&self) -> &'static str {
-        if self.key.is_some() { ORDERED_TOPIC } else { TOPIC }
+        match self.key {
+            Some(_) if self.is_for_runs => RUNS_TOPIC,
+            Some(_) => ORDERED_TOPIC,
+            None => TOPIC,
+        }
     }
 }
 
@@ -226,7 +233,8 @@ impl Producer {
             let end = Ending::random(&mut self.rng);
             // Only some messages are ordered, because a key delivers one at a time and has to keep
             // up.
-            let route = Route { key: (self.rng.u8(..8) == 0).then(|| self.name.clone()) };
+            let kind = self.rng.u8(..8);
+            let route = Route { key: (kind < 3).then(|| self.name.clone()), is_for_runs: kind > 0 };
             connection = self.sell::<DB>(open, interface, end, route).await;
         }
     }
@@ -251,7 +259,12 @@ impl Producer {
             SaleStage::Open => commits.rolled_back.extend(sale.kept),
             SaleStage::CommitSent if done => {
                 if let Some(key) = route.key {
-                    commits.in_order.entry(key).or_default().extend(&sale.kept);
+                    let keys = if route.is_for_runs {
+                        &mut commits.in_runs
+                    } else {
+                        &mut commits.in_order
+                    };
+                    keys.entry(key).or_default().extend(&sale.kept);
                 }
                 commits.committed.extend(sale.kept);
             }

@@ -192,6 +192,8 @@ pub enum RareEvent {
     UnknownCommit,
     /// Two consecutive messages of an ordered key were delivered.
     InOrder,
+    /// Two consecutive messages of a key arrived in one batch.
+    InOneBatch,
 }
 
 /// The number of rare events in the relays' logs.
@@ -262,6 +264,7 @@ impl Round {
             RareEvent::UnknownSettle => self.log_counts.unknown,
             RareEvent::UnknownCommit => verdict.unknown_committed,
             RareEvent::InOrder => verdict.in_order,
+            RareEvent::InOneBatch => verdict.in_one_batch,
         };
         self.missing_events = events.iter().filter(|rare| seen(rare) == 0).copied().collect();
         self
@@ -319,9 +322,10 @@ impl fmt::Display for Round {
         )?;
         writeln!(
             f,
-            "  ok {}, in order {}, recovered {}, duplicates {}, unexplained {}, lost {}, phantom {}",
+            "  ok {}, in order {}, in one batch {}, recovered {}, duplicates {}, unexplained {}, lost {}, phantom {}",
             verdict.ok,
             verdict.in_order,
+            verdict.in_one_batch,
             verdict.recovered,
             verdict.duplicates(),
             verdict.unexplained.len(),

@@ -28,7 +28,7 @@ const REFUSED_PERCENT: u64 = 2;
 /// One request in this many takes longer than a lease.
 const SLOW_EVERY: u64 = 50;
 
-/// One request.
+/// One message of a request.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub id: Uuid,
@@ -176,15 +176,18 @@ impl Drop for Sink {
 async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> StatusCode {
     let at = SystemTime::now();
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let id = header("webhook-id").and_then(|text| text.parse::<Uuid>().ok());
+    // A batch has several IDs, and its first decides what happens.
+    let ids: Option<Vec<Uuid>> =
+        header("webhook-id").and_then(|text| text.split(',').map(|id| id.parse().ok()).collect());
     let incarnation = header("x-sender").and_then(|text| text.strip_prefix(SENDER)?.parse().ok());
-    let Some((id, incarnation)) = id.zip(incarnation) else { return StatusCode::BAD_REQUEST };
+    let Some((ids, incarnation)) = ids.zip(incarnation) else { return StatusCode::BAD_REQUEST };
+    let id = ids[0];
     let reaction =
         lock(&shared.hook).as_ref().map_or(Reaction::Accept, |hook| hook(id, incarnation));
     if reaction == Reaction::Hang {
         std::future::pending::<()>().await;
     }
-    let (index, accepted, random) = {
+    let (indexes, accepted, random) = {
         let mut log = lock(&shared.log);
         let earlier = log.times.entry(id).or_default();
         *earlier += 1;
@@ -192,19 +195,22 @@ async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Statu
         // another number.
         let random = Rng::with_seed(id.as_u128() as u64 ^ *earlier).u64(..);
         let accepted = reaction == Reaction::Accept && random % 100 >= REFUSED_PERCENT;
-        log.deliveries.push(Delivery { id, incarnation, at, responded_at: None, accepted });
+        let start = log.deliveries.len();
+        let delivery = |&id| Delivery { id, incarnation, at, responded_at: None, accepted };
+        log.deliveries.extend(ids.iter().map(delivery));
         if accepted {
-            log.accepted.insert(id);
+            log.accepted.extend(&ids);
         }
-        (log.deliveries.len() - 1, accepted, random)
+        (start..log.deliveries.len(), accepted, random)
     };
     let (written, is_written) = oneshot::channel();
-    let _ = shared
-        .writer
-        .send((format!("{},{id},{incarnation},{accepted}\n", milliseconds(at)), written));
+    let line = |id| format!("{},{id},{incarnation},{accepted}\n", milliseconds(at));
+    let _ = shared.writer.send((ids.iter().map(line).collect(), written));
     let _ = is_written.await;
     tokio::time::sleep(response_time(random / 100, shared.response_time_max)).await;
-    lock(&shared.log).deliveries[index].responded_at = Some(SystemTime::now());
+    for delivery in &mut lock(&shared.log).deliveries[indexes] {
+        delivery.responded_at = Some(SystemTime::now());
+    }
     if accepted { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 

@@ -32,6 +32,7 @@ fn nothing_is_lost_when_relays_on_sqlite_are_killed() {
             RareEvent::Recovered,
             RareEvent::Duplicate,
             RareEvent::InOrder,
+            RareEvent::InOneBatch,
         ])
     });
 }

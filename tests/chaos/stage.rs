@@ -23,6 +23,8 @@ use crate::stalls;
 pub const TOPIC: &str = "chaos";
 /// The topic of messages that are ordered by key.
 pub const ORDERED_TOPIC: &str = "order";
+/// The topic of ordered messages whose plugin has `batch.runs`.
+pub const RUNS_TOPIC: &str = "runs";
 pub const LEASE_DEFAULT: Duration = Duration::from_secs(2);
 
 /// Returns the relays' lease: 2 s, or `OUTBOXD_CHAOS_LEASE_MS` for a busy machine. A longer lease
@@ -146,6 +148,7 @@ impl Stage {
             fs::copy(guests::plugin("webhook"), folder.join(format!("plugins/{name}.wasm")))
                 .expect("the plugin");
         }
+        fs::write(folder.join("plugins/runs.js"), include_str!("runs.js")).expect("the plugin");
         let lease_expiry_limit = match self.lease_expiry_limit {
             LeaseExpiryLimit::Default => "",
             LeaseExpiryLimit::High => "max_lapses = 1000",
@@ -303,6 +306,7 @@ impl Relay<'_> {
         for (name, manifest) in [
             ("webhook", manifest(TOPIC, "")),
             ("ordered", manifest(ORDERED_TOPIC, "ordered = true")),
+            ("runs", manifest(RUNS_TOPIC, "ordered = true\nbatch = { count = 8, runs = true }")),
         ] {
             let place = self.folder.join(format!("plugins/{name}.toml"));
             fs::write(&aside, manifest)

@@ -29,6 +29,8 @@ pub struct Verdict {
     pub unexplained: Vec<String>,
     /// Pairs of messages that followed each other in the order of their key.
     pub in_order: usize,
+    /// The pairs of consecutive messages of a key that arrived in one batch.
+    pub in_one_batch: usize,
     /// All other violations of the guarantees.
     pub broken: Vec<String>,
 }

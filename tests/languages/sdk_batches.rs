@@ -149,3 +149,33 @@ fn builtin_broker_sends_a_batch_with_each_messages_own_id_and_key() {
         [&ids[0], &ids[3]].map(|id| ["id", id.as_str(), "key", "eu", "payload", "7"])
     );
 }
+
+#[test]
+fn builtin_broker_stops_a_run_at_a_message_that_it_cannot_build_or_send() {
+    for (header, error) in [(None, "region"), (Some("region=us"), "denied")] {
+        let redis = Redis::start();
+        let stage = Stage::sqlite();
+        configure(&stage, &redis);
+        let manifest = "component = 'builtin:broker'\nordered = true\nretry.max_attempts = 2\n\
+            batch = { count = 100, runs = true }\ngrants.brokers.events = ['eu']\n\
+            settings = { broker = 'events', destination = '{header.region}' }\n";
+        std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
+        let publish = |key: &str, header: Option<&str>, count: usize| {
+            let mut args = vec!["publish", "orders", "--lines", "--key", key];
+            args.extend(header.into_iter().flat_map(|header| ["--header", header]));
+            stage.publish_each(&args, &vec!["7".into(); count])
+        };
+        let before = publish("a", Some("region=eu"), 10);
+        let bad = publish("a", header, 1);
+        publish("a", Some("region=eu"), 10);
+        let others = publish("b", Some("region=eu"), 20);
+        let _relay = stage.relay();
+
+        let dead = stage.wait_until(&bad[0], "dead");
+
+        assert!(dead["last_error"].to_string().contains(error), "{dead:#}");
+        stage.wait_until_delivered(30);
+        let stored = redis.entries("eu").into_iter().map(|entry| entry[1].clone());
+        assert_eq!(Vec::from_iter(stored.filter(|id| !others.contains(id))), before);
+    }
+}

@@ -2,6 +2,7 @@
 
 mod chaos;
 mod last_attempt;
+mod runs;
 mod waiting;
 
 use std::collections::BTreeSet;

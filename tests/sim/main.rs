@@ -12,6 +12,7 @@
 //! rare path.
 
 mod assembly;
+mod batched_runs;
 mod busy_keys;
 mod concurrency;
 mod contention;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use outboxd_core::failure::Pick;
 use outboxd_core::{
-    AttemptRecord, InRun, KeyPause, KeyPauseCause, Lane, Lease, LeaseStatus, MessageId, OnDead,
-    Order, Reason, RunLimits, Settlement, State, Transition,
+    AttemptRecord, Claim, InRun, KeyPause, KeyPauseCause, Lane, Lease, LeaseStatus, MessageId,
+    OnDead, Order, Reason, RunLimits, Settlement, State, Transition,
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::Unaudited as _;
@@ -153,7 +153,13 @@ impl Run {
                     })
                 };
                 let mut described = Vec::new();
-                for claim in claimed.all().cloned() {
+                // A claim is sorted by ID, and each store derives another ID for a tick.
+                let mut claims = Vec::from_iter(claimed.all().cloned());
+                claims.sort_by_key(|Claim { message, .. }| {
+                    let number = self.messages.iter().position(|known| *known == message.id);
+                    (number, message.created_at_ms, message.topic.clone(), message.key.clone())
+                });
+                for claim in claims {
                     let message = self.number(claim.message.id);
                     let held = Lease { id: claim.message.id, lease_id: claim.lease_id };
                     let topic = TOPICS
@@ -402,7 +408,7 @@ impl Run {
     fn lane(&self, topic: usize, slots: u32, idle: bool) -> Lane {
         Lane {
             idle: if idle { slots } else { 0 },
-            runs: RunLimits { followers_per_key: slots % 3, followers: 4 },
+            runs: RunLimits { length: 1 + slots % 4, messages: 8, is_batched: slots % 2 == 1 },
             ..Lane::new(TOPICS[topic], slots, self.orders[topic])
         }
     }

@@ -55,7 +55,8 @@ async fn a_claim_by_key_reads_no_held_message() {
         set(&mut connection, "plan_cache_mode", cache).await;
         for per_key in [0, 2].repeat(4) {
             let (cost, plan) = Cost::of(&mut connection, &read_keys(40, per_key)).await;
-            // It reads the window. For each of its first keys, it finds a few messages, and reads them.
+            // It reads the window. For each of its first keys, it finds a few messages, and reads
+            // them.
             cost.assert_reads_at_most(700.0, &plan);
             assert!(cost.keys_read <= 100.0, "{cost:?}:\n{plan:#}");
             let (cost, plan) = Cost::of(&mut connection, &take).await;

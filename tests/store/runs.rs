@@ -20,6 +20,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 on_every_store! {
     a_run_occupies_its_key_until_its_last_result_and_leaves_no_row
     keys_share_the_followers_and_get_none_while_another_key_waits
+    batched_runs_share_the_claim_even_while_other_keys_wait
+    one_statement_saves_the_start_of_a_batched_run_with_its_failure
+    a_run_ends_before_an_expired_message
     a_new_key_goes_before_the_next_run_of_a_busy_one
     a_run_ends_before_a_delayed_message
     a_failure_in_a_run_blocks_its_key_and_costs_the_rest_no_attempt
@@ -50,7 +53,7 @@ mod servers {
 }
 
 pub fn lane_with_runs(slots: u32, followers: u32) -> Lane {
-    let runs = RunLimits { followers_per_key: followers, followers };
+    let runs = RunLimits { length: 1 + followers, messages: slots + followers, is_batched: false };
     Lane { runs, ..Lane::new(TOPIC, slots, BLOCK) }
 }
 
@@ -137,6 +140,56 @@ async fn keys_share_the_followers_and_get_none_while_another_key_waits(store: Te
         assert_eq!(Vec::from_iter(runs.iter().map(Vec::len)), expected);
         assert!(runs.iter().all(|run| run.iter().all(|it| it.message.key == run[0].message.key)));
     }
+}
+
+fn batched_lane(slots: u32, messages: u32) -> Lane {
+    let runs = RunLimits { length: 500, messages, is_batched: true };
+    Lane { runs, ..Lane::new(TOPIC, slots, BLOCK) }
+}
+
+async fn batched_runs_share_the_claim_even_while_other_keys_wait(store: TestStore) {
+    for (slots, expected) in [(2, vec![6, 6]), (9, vec![4, 4, 4])] {
+        store.clear().await;
+        store.publish_keyed(&["a", "b", "c"].repeat(7)).await;
+
+        let runs = claim_runs(&*store.outbox, batched_lane(slots, 12)).await;
+
+        assert_eq!(Vec::from_iter(runs.iter().map(Vec::len)), expected);
+    }
+}
+
+async fn one_statement_saves_the_start_of_a_batched_run_with_its_failure(store: TestStore) {
+    let published = store.publish_keyed(&["a"; 50]).await;
+    let claim = async || claim_runs(&*store.outbox, batched_lane(1, 500)).await.concat();
+    let deliver = |run: &[Claim], count| {
+        Vec::from_iter((0..count).map(|at| result_of_first(&run[at..], Transition::Delivered)))
+    };
+    let run = claim().await;
+    let mut results = deliver(&run, 3);
+    results.push(settlement(&run[3], retry(MINUTE)));
+
+    assert_eq!(store.outbox.settle(&results).await.unwrap(), [LeaseStatus::Held; 4]);
+    store.drop_followers(&run[4..]).await;
+
+    let head = store.admin.keys(&KeyFilter::default(), 1).await.unwrap().remove(0).head;
+    assert_eq!(head, Some(published[3].to_string()));
+    assert_eq!(claim().await, []);
+    store.age(2 * MINUTE).await;
+    // The retry goes alone, and released messages in shorter runs.
+    for expected in [&published[3..4], &published[4..36], &published[36..]] {
+        let run = claim().await;
+        assert_eq!(ids(&run), expected);
+        store.outbox.settle(&deliver(&run, run.len())).await.unwrap();
+    }
+    assert_eq!(store.key_states().await, []);
+}
+
+async fn a_run_ends_before_an_expired_message(store: TestStore) {
+    let lasting = || draft(TOPIC).key("a");
+    let published = store.publish(vec![lasting(), lasting(), lasting().expires(MINUTE)]).await;
+    store.age(2 * MINUTE).await;
+
+    assert_eq!(ids(&store.claim_run(9).await), published[..2]);
 }
 
 async fn a_new_key_goes_before_the_next_run_of_a_busy_one(store: TestStore) {

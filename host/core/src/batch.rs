@@ -31,6 +31,8 @@ pub struct BatchLimits {
     pub bytes: usize,
     /// How long a batch waits for more messages.
     pub wait: Duration,
+    /// Whether a batch may hold several messages of an ordered key.
+    pub runs: bool,
 }
 
 impl BatchLimits {
@@ -186,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_call_takes_at_least_one_message_and_at_most_its_count() {
-        let limits = BatchLimits { count: 100, bytes: 1000, wait: Duration::ZERO };
+        let limits = BatchLimits { count: 100, bytes: 1000, wait: Duration::ZERO, runs: false };
 
         assert_eq!([0, 5, 50, 5000].map(|bytes| limits.fitting(bytes)), [100, 100, 20, 1]);
     }

@@ -11,7 +11,9 @@ use uuid::Uuid;
 
 use crate::failure::{Carryover, Wait};
 use crate::transcript::Transcript;
-use crate::{Clues, Draft, FollowUp, KeyPause, Message, MessageId, Order, Transition};
+use crate::{
+    Blame, Clues, Draft, FollowUp, KeyPause, Message, MessageId, Order, Outcome, Reason, Transition,
+};
 
 /// The fencing token that is required to settle a message. It is random and new for each claim. The
 /// messages of one claim may share it.
@@ -56,12 +58,16 @@ impl Lane {
     }
 }
 
-/// How many *followers* a claim may lease in an ordered topic. They are the messages right behind
-/// the head of a key, and form a *run* with it. The default is none.
+/// Limits the *runs* of a claim in an ordered topic. A run is the head of a key and its
+/// *followers*, the messages right behind it. The default allows no followers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunLimits {
-    pub followers_per_key: u32,
-    pub followers: u32,
+    /// The most messages in one run.
+    pub length: u32,
+    /// The most messages in all runs. The keys share them equally.
+    pub messages: u32,
+    /// Whether a run is sent in one call, as with `batch.runs`, instead of one by one.
+    pub is_batched: bool,
 }
 
 /// Where a result stands in its run.
@@ -70,11 +76,20 @@ pub enum InRun {
     /// No follower waits for it. That includes every message outside a run.
     #[default]
     Last,
-    /// This follower starts once it is saved, so a claim would find nothing new in its key.
+    /// This follower is next, so a claim would find nothing new in its key. It starts once the
+    /// result is saved, unless they were sent in one batch.
     Followed(MessageId),
     /// It is a follower that is released because its run has ended. It gives up its place in the
     /// key's row, unlike any other released message.
     Dropped,
+}
+
+impl Outcome {
+    /// Releases a follower whose run has ended before it.
+    pub fn behind_earlier_message() -> Outcome {
+        let error = "released because it has to wait for an earlier message of its key".into();
+        Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }
+    }
 }
 
 /// A message under a lease.

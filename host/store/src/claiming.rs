@@ -182,7 +182,10 @@ fn unfilled_lanes(lanes: &[Lane], claimed: &Claimed) -> Vec<Lane> {
         if let Some(count) = counts.get(&lane.topic) {
             lane.slots = lane.slots.saturating_sub(*count);
             lane.idle = lane.idle.saturating_sub(*count);
-            lane.runs.followers = lane.runs.followers.saturating_sub(followers);
+            lane.runs.messages = lane.runs.messages.saturating_sub(count + followers);
+            if lane.runs.is_batched {
+                lane.slots = lane.slots.min(lane.runs.messages);
+            }
         }
         lane
     });

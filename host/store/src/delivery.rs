@@ -87,8 +87,8 @@ pub trait DeliveryStore: Send + Sync {
     /// Leases due messages, oldest due first. Each lane names a topic, and has the number of
     /// messages to take from it in `slots`. It skips paused topics, and messages that would have
     /// more than `terms.lapses_max` lease expiries. In topics that are ordered or limited by key, a
-    /// message gets one of its key's slots with its lease. Each statement takes only one message with
-    /// [large headers](outboxd_core::LARGE_HEADERS_BYTES).
+    /// message gets one of its key's slots with its lease. Each statement takes only one message
+    /// with [large headers](outboxd_core::LARGE_HEADERS_BYTES).
     ///
     /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The
     /// lease lasts for `terms.lease` on the database's clock.

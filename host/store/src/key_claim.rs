@@ -23,6 +23,10 @@ const TAKES_MAX: u32 = 64;
 /// they don't hide the keys behind them. Holding fewer isn't worth a write each.
 const BACKLOG_MIN: usize = 4;
 
+/// A batched run that includes released messages has at most this many. Otherwise a key with many
+/// failures would release hundreds of messages for each.
+const RELEASED_RUN_LENGTH_MAX: usize = 32;
+
 /// A free key whose next message stays locked is paused with this cause. Free keys are read oldest
 /// first, so many such keys would otherwise hide all others.
 const LOCKED: &str = "locked";
@@ -50,7 +54,8 @@ pub struct KeyWrite {
     /// Whether that is the row that was read.
     pub is_unchanged: bool,
     /// Whether the change only holds messages of an ordered key. Those can wait behind any head, so
-    /// it applies even if the row has changed. A busy key is written too often to be held otherwise.
+    /// it applies even if the row has changed. A busy key is written too often to be held
+    /// otherwise.
     pub only_holds: bool,
     /// The length of a pause that this change starts, or else 0. Milliseconds.
     pub pause_ms: i64,
@@ -94,7 +99,7 @@ struct LaneClaim {
     /// The candidates of the last take, each with the messages that it should lease.
     planned: Vec<(Candidate, Vec<MessageId>)>,
     room: usize,
-    followers_per_key: usize,
+    run_length: usize,
     /// Whether the lane has found everything that can start.
     is_searched: bool,
 }
@@ -133,7 +138,7 @@ impl KeyClaim {
                 candidates,
                 planned: Vec::new(),
                 room: search.lane.slots as usize,
-                followers_per_key: found.followers_per_key,
+                run_length: found.run_length,
                 is_searched: found.is_complete,
             });
         }
@@ -249,9 +254,9 @@ impl LaneClaim {
             let may_hide_keys = idle > 0 && !self.is_searched && candidate.has_backlog();
             let holds_all = leaves_slots_idle || may_hide_keys;
             if !leased.is_empty() {
-                // Keys take turns, so a key gets a run only if no other one has to wait.
-                if has_room_for_all {
-                    leased.extend(candidate.key.followers(self.followers_per_key));
+                // A run that is sent one by one keeps its slot for long, so others must not wait.
+                if has_room_for_all || self.search.lane.runs.is_batched {
+                    leased.extend(candidate.key.followers(self.run_length.saturating_sub(1)));
                 }
                 changes.extend(candidate.change(leased.clone(), holds_all, pick));
                 self.planned.push((candidate, leased));
@@ -273,7 +278,10 @@ impl Candidate {
         search: &KeySearch,
         terms: ClaimTerms,
     ) -> Self {
-        let to_key_message = |message: &FoundMessage| KeyMessage {
+        // Outside batches, a follower that was released once goes alone. Otherwise a slow or
+        // failing key would lease and release the same messages again and again.
+        let released_max = if search.lane.runs.is_batched { RELEASED_RUN_LENGTH_MAX } else { 0 };
+        let to_key_message = |(index, message): (usize, &FoundMessage)| KeyMessage {
             id: message.position.id,
             state: message.state,
             is_due: message.is_due,
@@ -281,9 +289,9 @@ impl Candidate {
             may_claim: !message.is_barred
                 && message.lapses <= terms.lapses_max
                 && (message.is_first || !terms.only_first()),
-            // A follower that was released once goes alone. Otherwise a slow or failing key would
-            // lease and release the same messages again and again.
-            may_follow: message.is_new && !message.has_large_headers,
+            may_follow: (message.is_new || index < released_max)
+                && !message.is_expired
+                && !message.has_large_headers,
         };
         let stored = found.as_ref().map(|found| &found.stored);
         let key = Key {
@@ -292,7 +300,7 @@ impl Candidate {
             turns: stored.map(|stored| stored.turns.clone()).unwrap_or_default(),
             is_paused: found.as_ref().is_some_and(|found| found.stored.free_at > found.now),
             failures: stored.map_or(0, |stored| stored.failures),
-            messages: messages.iter().map(to_key_message).collect(),
+            messages: messages.iter().enumerate().map(to_key_message).collect(),
         };
         Candidate { found, key, has_missed: false }
     }

@@ -31,7 +31,9 @@ pub struct KeySearch {
 impl KeySearch {
     /// Reads enough keys for one claim, and some more in case other relays take the first.
     pub fn new(lane: Lane, start: Position) -> Self {
-        let keys_max = 2 * i64::from(lane.slots) + 8;
+        // Spare keys would take their share from the runs of the others.
+        let slots = i64::from(lane.slots);
+        let keys_max = if lane.runs.is_batched { slots } else { 2 * slots + 8 };
         KeySearch { window: window_size(&lane), lane, start, keys_max, is_ahead: false }
     }
 
@@ -102,8 +104,8 @@ impl KeySearch {
             }
         }
         let runs = self.lane.runs;
-        chosen.found.followers_per_key =
-            (runs.followers as usize / not_busy.max(1)).min(runs.followers_per_key as usize);
+        chosen.found.run_length =
+            (runs.messages as usize / not_busy.max(1)).min(runs.length as usize).max(1);
         chosen.found.is_complete = is_all_read && not_busy.max(chosen.keyless.len()) < keys_max;
         chosen.keyless.truncate(keys_max);
         chosen
@@ -131,7 +133,7 @@ pub struct Chosen<K> {
 /// and those that can start usually come first. A busy relay doesn't hold the messages that cannot
 /// start, so it needs a larger window to fill a large claim.
 pub(crate) fn window_size(lane: &Lane) -> i64 {
-    let claim_size = i64::from(lane.slots);
+    let claim_size = i64::from(if lane.runs.is_batched { lane.runs.messages } else { lane.slots });
     let rows_max = if lane.idle == 0 { claim_size.clamp(500, 2000) } else { 500 };
     (8 * claim_size).clamp(200, rows_max)
 }
@@ -142,9 +144,9 @@ pub struct FoundKeys {
     pub keys: Vec<FoundKey>,
     /// The due messages that have no key.
     pub keyless: Vec<FoundMessage>,
-    /// Each key's share of the lane's followers. Two more of its waiting messages were read: the
-    /// head, and one that shows whether there are further ones.
-    pub followers_per_key: usize,
+    /// Each key's share of the lane's runs. One more of its waiting messages was read, which shows
+    /// whether there are further ones.
+    pub run_length: usize,
     /// Whether it has reached the end of the due messages and of the free keys.
     pub is_complete: bool,
 }
@@ -175,6 +177,7 @@ pub struct FoundMessage {
     pub is_first: bool,
     /// Whether it has never been released, and has never failed.
     pub is_new: bool,
+    pub is_expired: bool,
     /// Its lease expiries, including the current one.
     pub lapses: u32,
     /// Whether no claim may take it, for example because it was cancelled.
@@ -212,6 +215,7 @@ from_row! {
         is_due: Option<bool>,
         is_first: Option<bool>,
         is_new: Option<bool>,
+        is_expired: Option<bool>,
         lapses: Option<i64>,
         is_barred: Option<bool>,
         has_large_headers: Option<bool>,
@@ -228,6 +232,7 @@ impl MessageRow {
             is_due: self.is_due?,
             is_first: self.is_first?,
             is_new: self.is_new?,
+            is_expired: self.is_expired?,
             lapses: crate::row::count(self.lapses?),
             is_barred: self.is_barred?,
             has_large_headers: self.has_large_headers?,
@@ -272,7 +277,7 @@ from_row! {
         /// and only they have the last two columns.
         place: Option<String>,
         version: Option<String>,
-        followers_per_key: Option<i64>,
+        run_length: Option<i64>,
         is_complete: Option<bool>,
     }
 }
@@ -290,7 +295,7 @@ where
         let message = MessageRow::from_row(row)?.read();
         let found = &mut all[key.search as usize];
         let Some(place) = key.place else {
-            found.followers_per_key = key.followers_per_key.unwrap_or(0) as usize;
+            found.run_length = key.run_length.unwrap_or(0) as usize;
             found.is_complete = key.is_complete == Some(true);
             found.keyless.extend(message);
             continue;

@@ -59,7 +59,8 @@ impl StoredKey {
         let updates = Vec::from_iter(listed.filter_map(|id| updates.get(id)));
         let freeing = updates.iter().filter(|update| update.frees_slot);
         let ended = Vec::from_iter(freeing.map(|update| update.id));
-        let follower = updates.iter().find_map(|update| update.follower);
+        let follower = (self.turns.iter().copied().find(|id| !ended.contains(id)))
+            .filter(|next| updates.iter().any(|update| update.follower == Some(*next)));
         let frees_slot = free_key_slots(&mut self.head, &mut self.turns, &ended, follower)
             && self.head.is_none();
 

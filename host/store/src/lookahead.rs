@@ -21,8 +21,8 @@ use crate::delivery::Claimed;
 use crate::key_rows::{KeySearch, window_size};
 use crate::{ClaimTerms, OutboxError};
 
-/// The interval between two searches, as a multiple of the last search's duration. So searches that find
-/// nothing hardly slow down deliveries.
+/// The interval between two searches, as a multiple of the last search's duration. So searches that
+/// find nothing hardly slow down deliveries.
 const INTERVAL_FACTOR: u32 = 10;
 /// The factor while claims find nothing, when there are no deliveries to slow down.
 const IDLE_INTERVAL_FACTOR: u32 = 2;
@@ -60,8 +60,8 @@ pub(crate) struct Lookahead {
     pub(crate) is_idle: bool,
     /// When the last search started, and how long it took.
     last_search: Option<(Instant, Duration)>,
-    /// The topic of the last search, if that found a message. The next search there doesn't wait for the
-    /// interval.
+    /// The topic of the last search, if that found a message. The next search there doesn't wait
+    /// for the interval.
     productive_topic: Option<Arc<str>>,
     /// Set by a search, so that at most every second claim starts with one.
     has_just_searched: bool,
@@ -85,7 +85,8 @@ struct Cursor {
 }
 
 impl Lookahead {
-    /// Returns the lane in which this claim should start with a search, or `None` if no search is due.
+    /// Returns the lane in which this claim should start with a search, or `None` if no search is
+    /// due.
     pub(crate) fn next_lane<'a>(&mut self, lanes: &'a [Lane]) -> Option<&'a Lane> {
         if lanes.is_empty() {
             return None;

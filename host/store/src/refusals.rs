@@ -26,8 +26,8 @@ impl RefusalLog {
         }
     }
 
-    /// Logs and ignores a rejection that a claim by key couldn't work around. Other topics can still
-    /// be claimed.
+    /// Logs and ignores a rejection that a claim by key couldn't work around. Other topics can
+    /// still be claimed.
     pub(crate) fn ignore_refusal(
         &self,
         claimed: Result<Claimed, OutboxError>,

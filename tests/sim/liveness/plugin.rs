@@ -76,6 +76,7 @@ impl Routes for VersionedPlugin {
                     count: 10,
                     bytes: 1 << 20,
                     wait: Duration::ZERO,
+                    runs: false,
                 }),
                 ..PluginLimits::default()
             },

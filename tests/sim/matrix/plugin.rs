@@ -42,6 +42,7 @@ pub fn route(name: &str, target: &Arc<Target>) -> Route {
         count: BATCH,
         bytes: 1 << 20,
         wait: BATCH_WAIT,
+        runs: false,
     });
     let scaling = Scaling { deadline: cell.timeout() + Duration::from_secs(2) };
     let scaling = cell.is_automatic().then_some(scaling);

@@ -70,6 +70,7 @@ fn next_step(kind: &str) -> &'static str {
     match kind {
         "paused" => "Run \"outboxd resume\" when you are ready.",
         "parked" => "Fix the plugin, or roll it back.",
+        "order" => "Fix the handler, or remove batch.runs from its manifest.",
         "unrouted" => "Deploy a plugin for the topic, or discard its messages.",
         "late" => "Open its oldest message, which says what it waits for.",
         "blocked-keys" => "Redrive or discard the dead letter.",

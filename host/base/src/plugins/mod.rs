@@ -17,7 +17,9 @@ use async_trait::async_trait;
 use outboxd_core::concurrency::Restraint;
 use outboxd_core::failure::Previous;
 use outboxd_core::header_keys::HeaderKeys;
-use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
+use outboxd_core::{
+    Admission, BatchLimits, Claim, Lease, Order, Outcome, Rate, RetryPolicy, Routing,
+};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -72,8 +74,28 @@ pub struct CallControl {
     /// Dropped when this message has joined a batch. Through the token's tracker, a batch can wait
     /// for the other messages of the same claim.
     pub joining: Option<TaskTrackerToken>,
+    /// Set if the message was claimed in a run that is sent in one batch.
+    pub run: Option<RunMember>,
     /// Those of the message's earlier attempts.
     pub header_keys: HeaderKeys,
+}
+
+/// A message of a run with `batch.runs`. The relay starts all of the run's attempts at once, so the
+/// handler must send a message only together with those before it, or after they were delivered.
+#[derive(Clone)]
+pub struct RunMember {
+    pub place: RunPlace,
+    /// Dropped when the message has reached its batch, or never will. Through the token's tracker,
+    /// the batch waits for the rest of the run.
+    pub arriving: TaskTrackerToken,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RunPlace {
+    /// Identifies the run.
+    pub head: Lease,
+    /// The head has 0.
+    pub index: usize,
 }
 
 /// Admits the calls of a plugin with batches.

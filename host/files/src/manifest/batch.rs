@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
-use outboxd_core::{BATCH_COUNT_MAX, BatchLimits};
+use outboxd_core::{BATCH_COUNT_MAX, BatchLimits, Order};
 
 use super::Manifest;
 
@@ -23,7 +23,11 @@ pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
     let count = batch.integer("count", 1..=BATCH_COUNT_MAX as u64);
     let bytes = batch.size("bytes");
     let wait = batch.duration("wait");
-    if !batch.has("count") && (bytes.is_some() || wait.is_some()) {
+    let runs = batch.bool("runs") == Some(true);
+    if runs && !matches!(manifest.order, Order::ByKey { .. }) {
+        batch.error("runs", "needs ordered = true; without order, a batch already mixes all keys");
+    }
+    if !batch.has("count") && (bytes.is_some() || wait.is_some() || runs) {
         batch.error("count", "is missing; set it to the most messages in one call, such as 100");
     }
     let bytes_max = BYTES_MAX.min(manifest.limits.memory / 2);
@@ -47,8 +51,8 @@ pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
         );
     }
     let bytes = bytes.unwrap_or(BYTES_DEFAULT).min(bytes_max) as usize;
-    manifest.batch =
-        Some(BatchLimits { count: count as usize, bytes, wait: wait.unwrap_or(WAIT_DEFAULT) });
+    let wait = wait.unwrap_or(WAIT_DEFAULT);
+    manifest.batch = Some(BatchLimits { count: count as usize, bytes, wait, runs });
     manifest.concurrency.get_or_insert(CONCURRENCY_DEFAULT);
 }
 
@@ -63,7 +67,7 @@ mod tests {
 
         assert_eq!(
             manifest.batch,
-            Some(BatchLimits { count: 500, bytes: 1 << 20, wait: WAIT_DEFAULT })
+            Some(BatchLimits { count: 500, bytes: 1 << 20, wait: WAIT_DEFAULT, runs: false })
         );
         assert_eq!(manifest.concurrency, Some(4));
         assert_eq!(parse("[batch]").unwrap().batch, None);
@@ -72,6 +76,8 @@ mod tests {
     #[test]
     fn each_invalid_setting_gives_one_error() {
         for (text, expected) in [
+            ("[batch]\ncount = 9\nruns = true", "batch.runs: needs ordered = true"),
+            ("ordered = true\nbatch.runs = true", "batch.count: is missing"),
             ("[batch]\ncount = 0", "batch.count"),
             ("[batch]\ncount = 1001", "batch.count"),
             ("[batch]\nwait = \"1s\"", "batch.count: is missing"),

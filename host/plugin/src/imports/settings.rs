@@ -39,10 +39,11 @@ impl Host for CallState {
         Ok(match key.as_str() {
             DEFAULT_KEY => Some(key),
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
-            // These two are flags: an empty string means yes, and no value means no.
+            // These three are flags: an empty string means yes, and no value means no.
             "outboxd:cpu-spent" => {
                 self.call.diagnostics.poll_cpu(&self.call.bounds.cpu).then(String::new)
             }
+            "outboxd:batch-runs" => self.has_runs.then(String::new),
             "outboxd:kafka-options" => Some(String::new()),
             _ => match key.strip_prefix("outboxd:setting-type:") {
                 Some(name) => self.setting_types.get(name).copied().map(String::from),

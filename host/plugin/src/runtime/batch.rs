@@ -1,6 +1,7 @@
 //! Calls a plugin's batch handler with many messages, and decides the outcome of each.
 //! `serving/batch_delivery.rs` decides what to do if the batch fails.
 
+use std::collections::HashSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,6 +22,9 @@ use super::guest_code::GuestCode;
 use super::instance::Instance;
 use super::sandbox::Sandbox;
 use super::verdict::{CallEnd, Verdict, judge};
+
+/// The mistake of a handler with `batch.runs` that continues a key after a failure.
+pub(crate) const OVERTAKING: &str = "delivered a message after an earlier one of its key had failed; with batch.runs, a handler must stop a key at its first failure";
 
 /// What the batch handler returns: one result for each message.
 type BatchResults = (Vec<Result<(), Failure>>,);
@@ -49,6 +53,8 @@ pub(crate) struct MessageReport {
     pub(crate) unredacted: Outcome,
     /// Details of a failure for the message's history, such as the last request.
     pub(crate) clues: Option<Box<Clues>>,
+    /// With `batch.runs`, whether an earlier message of its key has failed in this call.
+    pub(crate) is_behind_failure: bool,
 }
 
 impl BatchReport {
@@ -65,7 +71,7 @@ impl BatchReport {
     /// Turns the report on a batch of one into that of an ordinary call.
     pub(super) fn into_single(mut self) -> Report {
         match self.per_message.pop() {
-            Some(MessageReport { verdict, unredacted, clues }) => {
+            Some(MessageReport { verdict, unredacted, clues, .. }) => {
                 let Verdict { outcome, evidence } = verdict;
                 let result = CallResult { outcome, evidence, clues, ..self.call.result };
                 Report { result, unredacted, ..self.call }
@@ -82,6 +88,7 @@ impl MessageReport {
             verdict: call.verdict(),
             unredacted: call.unredacted.clone(),
             clues: call.result.clues.clone(),
+            is_behind_failure: false,
         }
     }
 }
@@ -221,7 +228,7 @@ async fn run_batch_handler(
         None => false,
     };
     let is_repeatable = has_rejected_all || has_no_write_to_duplicate;
-    let (per_message, needs_split) = match results {
+    let (mut per_message, needs_split) = match results {
         Some(results) => {
             let has_saved_checkpoint = false;
             let observed = observe(state, has_saved_checkpoint, time_limit);
@@ -229,7 +236,8 @@ async fn run_batch_handler(
                 let mut verdict = judge(CallEnd::Returned(result), &observed, &setup.limits);
                 let unredacted = verdict.outcome.clone();
                 egress.redact(&mut verdict.outcome);
-                MessageReport { clues: egress.clues(&verdict.outcome), verdict, unredacted }
+                let clues = egress.clues(&verdict.outcome);
+                MessageReport { clues, verdict, unredacted, is_behind_failure: false }
             });
             let reports: Vec<MessageReport> = reports.collect();
             let may_be_too_large = host_refused_something || egress.has_timed_out();
@@ -246,6 +254,10 @@ async fn run_batch_handler(
         }
     };
 
+    if setup.has_runs {
+        mark_those_behind_failures(&claims, &mut per_message);
+    }
+
     let may_reuse = has_returned
         && kind == CallKind::Delivery
         && !host_refused_something
@@ -256,4 +268,16 @@ async fn run_batch_handler(
         instance.dispose();
     }
     BatchReport { call, per_message, needs_split, is_repeatable }
+}
+
+fn mark_those_behind_failures(claims: &[Arc<Claim>], reports: &mut [MessageReport]) {
+    let mut failed_keys = HashSet::new();
+    for (claim, report) in claims.iter().zip(reports) {
+        let Some(key) = &claim.message.key else { continue };
+        let key = (&claim.message.topic, key);
+        report.is_behind_failure = failed_keys.contains(&key);
+        if report.verdict.outcome != Outcome::Success {
+            failed_keys.insert(key);
+        }
+    }
 }

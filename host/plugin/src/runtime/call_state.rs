@@ -77,6 +77,8 @@ pub(crate) struct CallSetup {
     pub(crate) reuse: Reuse,
     /// The size of a full batch in bytes, or zero without batches.
     pub(crate) batch_bytes: u64,
+    /// `batch.runs`.
+    pub(crate) has_runs: bool,
     pub(crate) settings: Arc<BTreeMap<String, String>>,
     pub(crate) setting_types: Arc<SettingTypes>,
     /// In a test case, the time since the epoch at which an instance's clock starts.
@@ -136,6 +138,7 @@ pub(crate) struct CallState {
     pub(crate) limiter: StoreLimiter,
     pub(crate) settings: Arc<BTreeMap<String, String>>,
     pub(crate) setting_types: Arc<SettingTypes>,
+    pub(crate) has_runs: bool,
     pub(crate) script: Arc<[u8]>,
     is_replaced: Arc<AtomicBool>,
     pub(crate) output: GuestOutput,
@@ -342,6 +345,7 @@ impl CallState {
             ),
             settings: setup.settings.clone(),
             setting_types: setup.setting_types.clone(),
+            has_runs: setup.has_runs,
             script: setup.script.clone(),
             is_replaced: setup.is_replaced.clone(),
             output,

@@ -101,6 +101,7 @@ impl GuestCode {
             batch_bytes: manifest
                 .batch
                 .map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
+            has_runs: manifest.batch.is_some_and(|batch| batch.runs),
             settings: Arc::new(manifest.settings.clone()),
             setting_types: Arc::default(),
             secrets: GrantedSecrets {

@@ -246,8 +246,9 @@ impl Sandbox {
         };
         let pools = self.pools.clone();
         let brokers = self.brokers.clone();
+        let batches_have_runs = manifest.batch.is_some_and(|batch| batch.runs);
         Gateway::new(
-            grants.policy(),
+            outboxd_egress::EgressPolicy { batches_have_runs, ..grants.policy() },
             secrets,
             self.credentials.clone(),
             &manifest.settings,

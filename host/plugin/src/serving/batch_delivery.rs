@@ -9,10 +9,14 @@
 //! - If it may have had an effect, its messages use an attempt, and get smaller batches for the
 //!   next one.
 //!
+//! With `batch.runs`, a message is called only if those before it in its run are delivered, or are
+//! in the same call. Otherwise it is released.
+//!
 //! A call returns a [`Report`] on the call as a whole, and a [`MessageReport`] for each message.
 //! The latter has a *verdict*: the message's outcome, and the *evidence* that it gives about the
 //! health of the plugin version. `Evidence::None` means that the plugin may not be at fault.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -21,9 +25,11 @@ use futures::stream::FuturesUnordered;
 use metrics::counter;
 use outboxd_base::plugins::Evidence;
 use outboxd_base::plugins::pacing::Paced;
-use outboxd_base::plugins::{BatchBackoff, CallControl, CallResult};
+use outboxd_base::plugins::{BatchBackoff, CallControl, CallResult, RunPlace};
 use outboxd_core::failure::Previous;
-use outboxd_core::{BatchLimits, Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
+use outboxd_core::{
+    BatchLimits, Bisection, Blame, Claim, Lease, Outcome, Reason, Target, one_line,
+};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -44,10 +50,12 @@ pub(super) struct Member {
     /// What is known from its earlier attempts.
     pub(super) previous: Previous,
     pub(super) control: CallControl,
+    pub(super) run: Option<RunPlace>,
     pub(super) respond: oneshot::Sender<CallResult>,
-    /// Lets the relay count the results of this batch that it has not yet received.
-    pub(super) returning: TaskTrackerToken,
-    pub(super) backoff: Arc<OnceLock<BatchBackoff>>,
+    /// Lets the relay count the results of this batch that it has not yet received. This and
+    /// `backoff` are set once it has joined a batch.
+    pub(super) returning: Option<TaskTrackerToken>,
+    pub(super) backoff: Option<Arc<OnceLock<BatchBackoff>>>,
     /// Set if the whole batch got a retry in this message's final attempt. The message is called
     /// again in a smaller batch, and this result is used only if the search gives up.
     pub(super) last_retry: Option<Box<(MessageReport, Arc<Report>)>>,
@@ -61,13 +69,17 @@ pub(super) async fn deliver(
     opened: Instant,
 ) {
     // Sorting means that the same messages always make the same call, with the same idempotency
-    // key.
-    members.sort_by_cached_key(|member| member.claim.message.shown_id());
+    // key. A run stays together and in order.
+    members.sort_by_cached_key(|member| match member.run {
+        Some(RunPlace { head, index }) => (head.id, index),
+        None => (member.claim.message.shown_id(), 0),
+    });
     let bisection = Bisection::new(members);
     let mut delivery = Delivery {
         sandbox,
         version,
         bisection,
+        delivered_of_runs: HashMap::new(),
         lone_failures: vec![],
         has_succeeded: false,
         has_split: false,
@@ -105,6 +117,8 @@ struct Delivery<'a> {
     sandbox: &'a Arc<Sandbox>,
     version: &'a Version,
     bisection: Bisection<Member>,
+    /// How many messages of each run are delivered, by its head.
+    delivered_of_runs: HashMap<Lease, usize>,
     /// The messages that failed alone. They are recorded last, when it is known whether the plugin
     /// delivers others.
     lone_failures: Vec<(Member, MessageReport, Arc<Report>)>,
@@ -120,6 +134,15 @@ impl Delivery<'_> {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
             stopped.respond(CallResult::without_call(interrupted().outcome));
         }
+        let mut next_of_runs = self.delivered_of_runs.clone();
+        let is_behind_gap = |member: &mut Member| {
+            let Some(RunPlace { head, index }) = member.run else { return false };
+            let next = next_of_runs.entry(head).or_default();
+            let is_next = index == *next;
+            *next += usize::from(is_next);
+            !is_next
+        };
+        part.extract_if(.., is_behind_gap).for_each(Member::release_behind_earlier_message);
         // The relay starts single messages, but its limits count calls. So each batch call needs a
         // permit from the relay's gate.
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
@@ -171,10 +194,21 @@ impl Delivery<'_> {
         counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string())
             .increment(call_size as u64);
 
-        let (delivered, failed): (Vec<_>, Vec<_>) = part
-            .into_iter()
-            .zip(per_message)
-            .partition(|(_, message_report)| is_success(message_report));
+        let was_told_to_slow_down = call_report.result.paced != Paced::No;
+        let can_repeat_now = is_repeatable && !was_told_to_slow_down;
+        let mut reports = Vec::from_iter(part.into_iter().zip(per_message));
+        // Only a key's first failure counts. The messages behind it stay only to be called again.
+        let is_dropped = |(_, report): &mut (Member, MessageReport)| {
+            report.is_behind_failure && (is_success(report) || !(needs_split && can_repeat_now))
+        };
+        for (member, message_report) in reports.extract_if(.., is_dropped) {
+            if is_success(&message_report) {
+                version.report_overtaking();
+            }
+            member.release_behind_earlier_message();
+        }
+        let (delivered, failed): (Vec<_>, Vec<_>) =
+            reports.into_iter().partition(|(_, message_report)| is_success(message_report));
         if !delivered.is_empty() {
             self.has_succeeded = true;
             self.bisection.succeeded();
@@ -182,11 +216,12 @@ impl Delivery<'_> {
         // Successes come first, so that the plugin's health counts them before it judges the
         // failures.
         for (member, message_report) in delivered {
+            if let Some(RunPlace { head, index }) = member.run {
+                self.delivered_of_runs.insert(head, index + 1);
+            }
             member.record_and_respond(version, message_report, &call_report, call_size);
         }
 
-        let was_told_to_slow_down = call_report.result.paced != Paced::No;
-        let can_repeat_now = is_repeatable && !was_told_to_slow_down;
         if !needs_split {
             if can_repeat_now && is_retried_as_a_whole(&failed, &call_report, call_size) {
                 self.search_final_attempts(failed, call_report);
@@ -238,7 +273,14 @@ impl Delivery<'_> {
     fn postpone(&self, part: Vec<Member>, released: impl Fn() -> CallResult) {
         let batch_max = self.has_split.then(|| part.len().next_power_of_two());
         for member in part {
-            member.respond(CallResult { batch_max, ..released() });
+            let delivered = |head| self.delivered_of_runs.get(&head).copied().unwrap_or(0);
+            // Only the first message of a run takes a place in the line for the limit.
+            match member.run {
+                Some(RunPlace { head, index }) if index > delivered(head) => {
+                    member.release_behind_earlier_message()
+                }
+                _ => member.respond(CallResult { batch_max, ..released() }),
+            }
         }
     }
 
@@ -452,9 +494,13 @@ impl Member {
         }
     }
 
+    pub(super) fn release_behind_earlier_message(self) {
+        self.respond(CallResult::without_call(Outcome::behind_earlier_message()));
+    }
+
     pub(super) fn respond(self, mut result: CallResult) {
-        result.returning = Some(self.returning);
-        result.batch_backoff = Some(self.backoff);
+        result.returning = self.returning;
+        result.batch_backoff = self.backoff;
         // This fails only if the relay has stopped, and has dropped the attempt.
         self.respond.send(result).ok();
     }

@@ -7,15 +7,18 @@
 //! The first message of a batch spawns a task. That task waits for more messages and for the
 //! permits to call the plugin, then closes the batch and passes it to `batch_delivery.rs`. A
 //! [`Member`] is a message in a batch, with the channel on which its attempt awaits the result.
+//!
+//! With `batch.runs`, the messages of a run first wait for each other, and then join a batch
+//! together.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::CallResult;
-use outboxd_base::plugins::{BatchBackoff, BatchGate, CallControl, OpenBatch};
+use outboxd_base::plugins::{BatchBackoff, BatchGate, CallControl, OpenBatch, RunMember};
 use outboxd_core::failure::{Previous, SlotUse};
-use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
+use outboxd_core::{BatchLimits, Blame, Claim, Lease, Order, Outcome, Reason};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -56,6 +59,8 @@ pub(super) struct Collector {
     /// need one of the sandbox's `extra_batch_calls`, which all plugins share.
     first_call: Semaphore,
     open_batches: Mutex<HashMap<BatchKey, Arc<Batch>>>,
+    /// The members of each run that have arrived so far, by its head.
+    arriving_runs: Mutex<HashMap<Lease, Vec<Member>>>,
 }
 
 #[derive(Default)]
@@ -113,6 +118,7 @@ impl Collector {
             retry_calls: Semaphore::new(retry_calls_max),
             first_call: Semaphore::new(1),
             open_batches: Mutex::default(),
+            arriving_runs: Mutex::default(),
         }))
     }
 
@@ -121,34 +127,77 @@ impl Collector {
         self: &Arc<Self>,
         claim: &Arc<Claim>,
         previous: &Previous,
-        control: CallControl,
+        mut control: CallControl,
     ) -> CallResult {
-        let count_max = self.limits.count_for(
-            claim.attempt,
-            self.version.manifest.retry.max_attempts,
-            previous.carryover.batch_max,
-        );
-        let key =
-            BatchKey { outbox: control.outbox.clone(), is_retry: previous.is_retry, count_max };
+        let run = control.run.take();
+        let (respond, response) = oneshot::channel();
+        let member = Member {
+            claim: claim.clone(),
+            previous: previous.clone(),
+            control,
+            run: run.as_ref().map(|run| run.place),
+            respond,
+            returning: None,
+            backoff: None,
+            last_retry: None,
+        };
+        match run {
+            Some(run) => self.arrive(member, run).await,
+            None => self.join(vec![member]),
+        }
         // The sender is dropped without a result only if the batch's task has panicked or was
         // aborted.
-        self.join(key, claim, previous, control).await.unwrap_or_else(|_| {
+        response.await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             CallResult::host_failure(error)
         })
     }
 
-    /// Adds a message to the open batch for `key`, or opens one. Returns a receiver for its result.
-    fn join(
-        self: &Arc<Self>,
-        key: BatchKey,
-        claim: &Arc<Claim>,
-        previous: &Previous,
-        mut control: CallControl,
-    ) -> oneshot::Receiver<CallResult> {
-        // Dropped when this returns, which tells waiting batches that the message has joined.
-        let joining = control.joining.take();
-        let size = claim.message.bytes();
+    /// Sets a member of a run aside. The first to arrive waits for the others, and then adds as
+    /// many to a batch as fit into one. `batch_delivery.rs` releases those behind a missing one.
+    async fn arrive(self: &Arc<Self>, member: Member, RunMember { place, arriving }: RunMember) {
+        let is_first_to_arrive = {
+            let mut runs = self.arriving_runs.lock();
+            let members = runs.entry(place.head).or_default();
+            members.push(member);
+            members.len() == 1
+        };
+        if !is_first_to_arrive {
+            return;
+        }
+        let others = arriving.task_tracker().clone();
+        drop(arriving);
+        others.wait().await;
+
+        let mut members = self.arriving_runs.lock().remove(&place.head).unwrap_or_default();
+        members.sort_unstable_by_key(|member| member.run.map(|place| place.index));
+        let mut bytes = 0;
+        let fitting =
+            members.iter().take(self.batch_key(&members[0]).count_max).take_while(|member| {
+                bytes += member.claim.message.bytes();
+                bytes <= self.limits.bytes
+            });
+        let fitting = fitting.count().max(1);
+        members.drain(fitting..).for_each(Member::release_behind_earlier_message);
+        self.join(members);
+    }
+
+    fn batch_key(&self, Member { claim, previous, control, .. }: &Member) -> BatchKey {
+        let count_max = self.limits.count_for(
+            claim.attempt,
+            self.version.manifest.retry.max_attempts,
+            previous.carryover.batch_max,
+        );
+        BatchKey { outbox: control.outbox.clone(), is_retry: previous.is_retry, count_max }
+    }
+
+    /// Adds a message or a run to the open batch of its kind, or opens one.
+    fn join(self: &Arc<Self>, mut new: Vec<Member>) {
+        // Dropped when this returns, which tells waiting batches that the messages have joined.
+        let joining = new.iter_mut().filter_map(|member| member.control.joining.take()).last();
+        let size: usize = new.iter().map(|member| member.claim.message.bytes()).sum();
+        let key = self.batch_key(&new[0]);
+        let Member { claim, previous, control, .. } = &new[0];
         let mut open = self.open_batches.lock();
         // The next message then opens a new batch, and this one's task stops waiting for more.
         let mark_full = |open: &mut HashMap<BatchKey, Arc<Batch>>| {
@@ -156,13 +205,15 @@ impl Collector {
                 batch.ready.notify_one();
             }
         };
-        let would_overflow = open
-            .get(&key)
-            .is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes);
+        let would_overflow = open.get(&key).is_some_and(|batch| {
+            let members = batch.members.lock();
+            members.bytes + size > self.limits.bytes
+                || members.all.len() + new.len() > key.count_max
+        });
         if would_overflow {
             mark_full(&mut open);
         }
-        let batch = open.entry(key.clone()).or_insert_with(|| self.start_batch(&key, &control));
+        let batch = open.entry(key.clone()).or_insert_with(|| self.start_batch(&key, control));
         // `None` means that the relay won't send enough messages to fill the batch, so don't wait.
         if control.batch_wait.is_none() {
             batch.ready.notify_one();
@@ -178,17 +229,11 @@ impl Collector {
             self.sandbox.threads().spawn(batch.clone().end_wait_at(due_at, still_joining));
         }
 
-        let (respond, response) = oneshot::channel();
-        let returning = batch.results.token();
-        members.all.push(Member {
-            claim: claim.clone(),
-            previous: previous.clone(),
-            control,
-            respond,
-            returning,
-            backoff: batch.backoff.clone(),
-            last_retry: None,
-        });
+        members.all.extend(new.into_iter().map(|member| Member {
+            returning: Some(batch.results.token()),
+            backoff: Some(batch.backoff.clone()),
+            ..member
+        }));
         members.bytes += size;
         // The batch is also full if another message of the average size wouldn't fit, since the
         // relay claims no more than that.
@@ -199,7 +244,6 @@ impl Collector {
         if is_full {
             mark_full(&mut open);
         }
-        response
     }
 
     /// Creates an empty batch, and spawns the task that delivers it. `control` is that of its first

@@ -52,11 +52,15 @@ impl Plugin {
     }
 
     /// Returns the limits of the plugin's batches. Returns `None` while it has a canary without
-    /// batches, which could not take a whole batch's attempts at once.
+    /// batches, which could not take a whole batch's attempts at once. With any canary there are no
+    /// batched runs, whose messages would go to different versions.
     fn batch(&self) -> Option<BatchLimits> {
         match &self.canary {
             Some(canary) if canary.version.manifest.batch.is_none() => None,
-            _ => self.version.manifest.batch,
+            Some(_) => {
+                self.version.manifest.batch.map(|batch| BatchLimits { runs: false, ..batch })
+            }
+            None => self.version.manifest.batch,
         }
     }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use outboxd_base::plugins::Evidence;
+use outboxd_base::problems::{self, Reports};
 use outboxd_core::failure::{Fault, Previous};
 use outboxd_core::{Admission, Blame, Claim, Health, Outcome, Reason, Target};
 use parking_lot::{Mutex, MutexGuard};
@@ -17,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::proof::Proof;
 use super::usage::Usage;
 use crate::manifest::Manifest;
+use crate::runtime::batch::OVERTAKING;
 use crate::runtime::call::Report;
 use crate::runtime::{GuestCode, Verdict};
 
@@ -35,6 +37,8 @@ pub(crate) struct Version {
     /// The database's record that this version has delivered a message, on any relay.
     pub(super) proof: Proof,
     health: Mutex<Health>,
+    /// Set once the version has delivered a message behind a failed one of its key.
+    overtaking: OnceLock<problems::Report>,
 }
 
 /// The calls of a version since it was loaded.
@@ -62,6 +66,7 @@ impl Version {
             usage: Usage::new(name.into()),
             proof,
             health: Mutex::default(),
+            overtaking: OnceLock::new(),
         }
     }
 
@@ -170,6 +175,18 @@ impl Version {
                 .health()
                 .suspects_retry(is_first_attempt, self.manifest.retry.is_final(claim.attempt)),
         }
+    }
+
+    /// Lists the problem that the handler didn't stop a key at its first failure. It stays listed
+    /// until the version is replaced.
+    pub(super) fn report_overtaking(&self) {
+        self.overtaking.get_or_init(|| {
+            let problem = format!("plugin {} {OVERTAKING}", self.name);
+            tracing::warn!(plugin = %self.name, "{problem}");
+            let report = Reports::of_process().add("order");
+            report.set(Some(problem));
+            report
+        });
     }
 
     /// Counts a success for the version's health, such as a passed test case.

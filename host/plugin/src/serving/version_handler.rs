@@ -84,6 +84,11 @@ impl VersionHandler {
         if let Err(released) = self.version.admit(claim) {
             return CallResult::without_call(released);
         }
+        // The relay may have claimed a run for the version before this one.
+        let is_follower = call.run.as_ref().is_some_and(|run| run.place.index > 0);
+        if is_follower && !self.version.code.setup.has_runs {
+            return CallResult::without_call(Outcome::behind_earlier_message());
+        }
         if let Some(collector) = &self.collector {
             return collector.call(claim, previous, call).await;
         }

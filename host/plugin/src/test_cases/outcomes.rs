@@ -3,7 +3,7 @@
 use outboxd_core::safe_text;
 use serde::Deserialize;
 
-use crate::runtime::batch::MessageReport;
+use crate::runtime::batch::{MessageReport, OVERTAKING};
 
 /// The expected outcome of one message.
 #[derive(Clone, Debug, Deserialize)]
@@ -46,6 +46,9 @@ impl ExpectedOutcome {
         let (_, unredacted, _) = message_report.unredacted.parts();
         let error = error.unwrap_or_default();
         let unredacted = unredacted.unwrap_or_default();
+        if message_report.is_behind_failure && actual == "success" {
+            return Err(format!("the handler {OVERTAKING}"));
+        }
         if actual != self.outcome {
             return Err(format!(
                 "expected {}, got {actual}: {}",

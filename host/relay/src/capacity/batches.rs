@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn large_messages_shrink_the_batch_but_a_single_one_does_so_only_briefly() {
-        let limits = BatchLimits { count: 100, bytes: 1 << 20, wait: Duration::ZERO };
+        let limits = BatchLimits { count: 100, bytes: 1 << 20, wait: Duration::ZERO, runs: false };
         let after = |size, bytes| BatchSize::updated(Some(size), limits, bytes);
         let large = BatchSize::updated(None, limits, 1 << 19);
 

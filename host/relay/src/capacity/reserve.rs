@@ -79,12 +79,15 @@ impl Reservation {
     pub fn lanes(&self, topics: &[(Arc<str>, Order)], slots: usize, taken: usize) -> Vec<Lane> {
         let idle = self.idle.saturating_sub(taken).min(slots);
         let shares = split(slots, topics.len()).zip(split(idle, topics.len()));
-        let followers = self.runs.followers / topics.len().clamp(1, slots.max(1)) as u32;
+        let messages = self.runs.messages / topics.len().clamp(1, slots.max(1)) as u32;
         let mut lanes = Vec::new();
         for ((topic, order), (slots, idle)) in topics.iter().zip(shares) {
             if slots > 0 {
                 let runs = match order {
-                    Order::ByKey { .. } => RunLimits { followers, ..self.runs },
+                    Order::ByKey { .. } if self.runs.is_batched => {
+                        RunLimits { messages: slots, ..self.runs }
+                    }
+                    Order::ByKey { .. } => RunLimits { messages, ..self.runs },
                     Order::None | Order::Limited { .. } => RunLimits::default(),
                 };
                 lanes.push(Lane { topic: topic.clone(), slots, idle, order: *order, runs });

@@ -1,9 +1,10 @@
 //! Decides how many *followers* a claim may lease: the messages right behind the head of an ordered
 //! key, which form a *run* with it.
 //!
-//! A follower has no slot until the result before it is saved, and is then queued like any claimed
-//! message. So a run doesn't keep a new key from starting. Waiting followers only take memory, and
-//! have the same limits as prefetched messages.
+//! With `batch.runs`, followers start with their head, so a run's messages all count against the
+//! claim's slots. Otherwise a follower has no slot until the result before it is saved, and is then
+//! queued like any claimed message. So a run doesn't keep a new key from starting. Waiting
+//! followers only take memory, and have the same limits as prefetched messages.
 
 use std::time::Duration;
 
@@ -16,13 +17,18 @@ use super::plugin::PluginAccount;
 /// How long a run should take. That leaves a margin, since a follower is released after a second.
 const RUN_TIME: Duration = Duration::from_millis(400);
 /// A crash costs each follower an attempt, and a failure releases all of them.
-const FOLLOWERS_PER_KEY_MAX: u32 = 49;
+const RUN_LENGTH_MAX: u32 = 50;
 
 impl<M> PluginAccount<M> {
-    /// Returns the followers that a claim of `claim_size` messages may add. `save_time` is how long
+    /// Returns the limits of the runs in a claim of `claim_size` messages. `save_time` is how long
     /// the outbox takes to save a result.
     pub(super) fn run_limits(&self, claim_size: usize, save_time: Duration) -> RunLimits {
         let limits = &self.limits;
+        if let Some(batch) = limits.batch.filter(|batch| batch.runs) {
+            let length = self.batch_load().map_or(batch.count, |load| load.messages_per_call);
+            let messages = claim_size as u32;
+            return RunLimits { length: length as u32, messages, is_batched: true };
+        }
         // Under a rate limit or a shared limit, only a claim gets permission to start calls. With
         // `at_most_once`, a crash would put the followers in doubt.
         let forbids_runs = limits.rate.is_some() || limits.shared.is_some() || limits.at_most_once;
@@ -34,8 +40,9 @@ impl<M> PluginAccount<M> {
         let followers = (self.prefetch.messages_max().saturating_sub(self.followers))
             .min(fitting.saturating_sub(claim_size));
         RunLimits {
-            followers_per_key: length.saturating_sub(1).min(FOLLOWERS_PER_KEY_MAX),
-            followers: followers as u32,
+            length: length.min(RUN_LENGTH_MAX),
+            messages: followers as u32,
+            is_batched: false,
         }
     }
 }

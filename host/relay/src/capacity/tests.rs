@@ -188,7 +188,8 @@ fn a_busy_plugin_leaves_a_slot_for_each_idle_one() {
 #[test]
 fn full_batches_are_claimed_and_use_one_slot_each() {
     let mut relay = Relay::new(6, 2, 4);
-    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.limits.batch =
+        Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: false });
     relay.add("rows", 1500, false);
 
     assert_eq!(
@@ -206,7 +207,8 @@ fn full_batches_are_claimed_and_use_one_slot_each() {
 #[test]
 fn nothing_is_claimed_for_batch_calls_that_have_started() {
     let mut relay = Relay::new(64, 1, 2);
-    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.limits.batch =
+        Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: false });
     relay.add("rows", 2, false);
 
     let claimable = [(); 2].map(|()| {
@@ -225,22 +227,23 @@ fn a_run_is_as_long_as_its_calls_and_saves_take_400_ms() {
     let mut relay = Relay::new(64, 1, 2);
     relay.add("shop", 1, false);
     let plugin = relay.capacity.existing_plugin("shop");
-    let mut followers = |call_time, save_time| {
+    let mut length = |call_time, save_time| {
         plugin.last_call_duration = call_time;
-        plugin.run_limits(2, save_time).followers_per_key
+        plugin.run_limits(2, save_time).length
     };
 
-    assert_eq!(followers(None, MS), 0);
-    assert_eq!(followers(Some(MS), MS), 49);
-    assert_eq!(followers(Some(10 * MS), 29 * MS), 9);
-    assert_eq!(followers(Some(300 * MS), MS), 0);
+    assert_eq!(length(None, MS), 0);
+    assert_eq!(length(Some(MS), MS), 50);
+    assert_eq!(length(Some(10 * MS), 29 * MS), 10);
+    assert_eq!(length(Some(300 * MS), MS), 1);
 }
 
 #[test]
 fn only_fast_batches_postpone_the_search_for_more_keys() {
     let after = |finished: usize, took: Duration, retries: usize| {
         let mut relay = Relay::new(64, 1, 4);
-        relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+        relay.limits.batch =
+            Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: false });
         relay.add("rows", finished, false);
         relay.add("rows", retries, true);
         relay.now += took;
@@ -262,7 +265,8 @@ fn only_fast_batches_postpone_the_search_for_more_keys() {
 #[test]
 fn a_message_that_missed_a_small_batch_asks_its_shared_limit_for_another_call() {
     let mut relay = Relay::new(64, 1, 4);
-    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.limits.batch =
+        Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: false });
     relay.limits.shared = Some("vendor".into());
     relay.add("rows", 1, false);
     let vendor = relay.capacity.shared.get_mut("vendor").unwrap();

@@ -38,6 +38,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument as _, Span};
 
 use super::batch_calls::BatchCalls;
+use super::batched_runs::BatchedRun;
 use super::checkpoints::LeasedCheckpoints;
 use super::conclusion::{conclude, log_transition};
 use super::failing_endpoints::{postpone, would_be_sent};
@@ -61,7 +62,7 @@ pub const STOPPED_ERROR: &str = "the relay stopped before the attempt started";
 pub type DrawJitter = Arc<dyn Fn() -> Jitter + Send + Sync>;
 
 /// Everything that the attempts of one outbox share. Its methods for queueing messages are in
-/// `workers.rs`, `runs.rs` and `queue_place.rs`.
+/// `workers.rs`, `runs.rs`, `batched_runs.rs` and `queue_place.rs`.
 pub struct Attempts {
     /// The outbox's name, if the relay has several.
     pub outbox: Option<Arc<str>>,
@@ -197,15 +198,26 @@ impl Attempts {
         report: AttemptReport,
         worker: Option<&Worker<LeasedMessage>>,
     ) {
-        if let Some(buffer_permit) =
+        if let Some(run) = leased.batched_run.take() {
+            return self.finish_in_run(run, leased, report);
+        }
+        if let Some(_permit) =
             leased.buffer_permit.take().or_else(|| self.results.try_buffer_permit())
         {
-            return self.finish(leased, report, buffer_permit, worker);
+            let submit = |result| self.results.submit(result);
+            return self.finish(
+                leased,
+                report,
+                CountedIn::ResultBuffer { _permit },
+                worker,
+                submit,
+            );
         }
         let attempts = self.clone();
         self.spawn(async move {
-            let buffer_permit = attempts.results.buffer_permit().await;
-            attempts.finish(leased, report, buffer_permit, None);
+            let _permit = attempts.results.buffer_permit().await;
+            let submit = |result| attempts.results.submit(result);
+            attempts.finish(leased, report, CountedIn::ResultBuffer { _permit }, None, submit);
         });
     }
 
@@ -222,6 +234,7 @@ impl Attempts {
         worker: &Worker<LeasedMessage>,
     ) -> AttemptReport {
         let joining = leased.joining.take();
+        let run = leased.batched_run.as_mut().and_then(|run| run.member.take());
         let LeasedMessage { claim, previous, lease, .. } = &*leased;
         let not_called = |outcome| AttemptReport::not_called(CallResult::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
@@ -272,7 +285,7 @@ impl Attempts {
             return not_called(host_fault(Reason::Overload, error));
         }
         let call = self.call_control(leased, route, worker, checkpoints.clone(), joining);
-        let result = route.handler.attempt(claim, previous, call).await;
+        let result = route.handler.attempt(claim, previous, CallControl { run, ..call }).await;
         let took = started.elapsed();
 
         // A message that its producer has cancelled gets no dead-letter event. Finding that out
@@ -338,18 +351,20 @@ impl Attempts {
             pacing,
             batch_gate,
             joining,
+            run: None,
             header_keys: leased.previous.carryover.header_keys.clone(),
         }
     }
 
-    /// Decides the message's next state, and submits the result for writing. Submits nothing if the
-    /// lease was lost.
-    fn finish(
+    /// Decides the message's next state, and passes the result to `submit`, unless the lease was
+    /// lost.
+    pub(super) fn finish(
         &self,
         leased: LeasedMessage,
         report: AttemptReport,
-        buffer_permit: OwnedSemaphorePermit,
+        counted_in: CountedIn,
         worker: Option<&Worker<LeasedMessage>>,
+        submit: impl FnOnce(PendingResult),
     ) {
         let LeasedMessage {
             claim,
@@ -467,7 +482,6 @@ impl Attempts {
         // A crash would put the message in doubt, or the next crash suspect waits for this one.
         let must_not_wait =
             suspect_permit.is_some() || route.is_some_and(|route| route.limits.at_most_once);
-        let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
         let resources = Resources {
             give_up_at: trusted_until + self.settle_grace,
             counted_in,
@@ -495,11 +509,11 @@ impl Attempts {
             _ => None,
         };
         result.siblings = siblings.map(|token| token.task_tracker().clone());
-        self.results.submit(result);
+        submit(result);
     }
 
-    /// Decides the message's next state. Also returns what its next attempt has to know, and whether
-    /// logging each such result would flood the log.
+    /// Decides the message's next state. Also returns what its next attempt has to know, and
+    /// whether logging each such result would flood the log.
     fn decide_next_state(
         &self,
         claim: &Claim,
@@ -596,14 +610,15 @@ pub struct LeasedMessage {
     pub claimed_together: Option<TaskTrackerToken>,
     /// The later messages of its key that were claimed with it, once it is the first of them.
     pub run: Option<Arc<Run>>,
+    pub batched_run: Option<BatchedRun>,
     pub in_run: InRun,
     /// Keeps it counted in [`Attempts::running`].
     pub _running: TaskTrackerToken,
 }
 
 /// The outcome of an attempt, with the policy that turns it into a transition.
-struct AttemptReport {
-    result: CallResult,
+pub struct AttemptReport {
+    pub result: CallResult,
     /// The plugin that was called, if any.
     called_plugin: Option<Arc<str>>,
     /// If the message is held back: what it waits for, and the delay after which it is due.
@@ -648,6 +663,10 @@ impl AttemptReport {
         let outcome = &self.result.outcome;
         self.result.had_effects
             && matches!(outcome, Outcome::Fault { reason: Reason::Interrupted, .. })
+    }
+
+    pub fn behind_earlier_message() -> Self {
+        AttemptReport::not_called(CallResult::new(Outcome::behind_earlier_message()), None)
     }
 
     fn not_called(result: CallResult, route: Option<&Route>) -> Self {

@@ -35,6 +35,10 @@ const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// next one resumes it.
 const SEARCH_MAX: Duration = Duration::from_millis(100);
 
+/// With `batch.runs`, a claim first asks for one key per this many slots. So a backlog with few
+/// messages per key is also claimed in runs, which costs the database less than as many keys.
+const SLOTS_PER_BATCHED_RUN: u32 = 4;
+
 /// Makes the claims of one outbox.
 #[derive(Default)]
 pub struct Claimer {
@@ -65,7 +69,7 @@ pub struct ClaimOutcome {
 #[derive(Default)]
 struct ClaimProgress {
     outcome: ClaimOutcome,
-    /// How many messages were claimed from each topic.
+    /// How many slots were filled from each topic.
     by_topic: HashMap<Arc<str>, usize>,
     /// The topics that have nothing more due.
     drained: HashSet<Arc<str>>,
@@ -205,15 +209,49 @@ impl ClaimProgress {
             .cloned()
             .collect();
         let mut lanes = reservation.lanes(&topics, slots, count);
-        // The reservation's followers are for the whole claim.
-        if !self.outcome.followers.is_empty() {
+        // Followers without slots have one limit for the whole claim.
+        if !reservation.runs.is_batched && !self.outcome.followers.is_empty() {
             lanes.iter_mut().for_each(|lane| lane.runs = RunLimits::default());
         }
         lanes
     }
 
-    /// Runs one claim statement, and adds its messages.
+    /// Claims for these lanes. If batched runs are so short that they leave half of a lane empty,
+    /// the heads of further keys fill it.
     async fn claim_more(
+        &mut self,
+        store: &dyn DeliveryStore,
+        mut lanes: Vec<Lane>,
+        terms: ClaimTerms,
+    ) -> Result<(), OutboxError> {
+        let batched = Vec::from_iter(lanes.iter().filter(|lane| lane.runs.is_batched).cloned());
+        let counts_before = Vec::from_iter(batched.iter().map(|lane| self.count_in(lane)));
+        for lane in lanes.iter_mut().filter(|lane| lane.runs.is_batched) {
+            lane.slots = lane.slots.div_ceil(SLOTS_PER_BATCHED_RUN);
+            lane.idle = lane.idle.min(lane.slots);
+        }
+        self.claim_once(store, lanes, terms).await?;
+
+        let rest = batched.into_iter().zip(counts_before).filter_map(|(lane, count_before)| {
+            let found = self.count_in(&lane) - count_before;
+            let may_have_more = found > 0 && !self.drained.contains(&lane.topic);
+            (may_have_more && 2 * found <= lane.slots).then(|| Lane {
+                slots: lane.slots - found,
+                idle: lane.idle.saturating_sub(found),
+                runs: RunLimits::default(),
+                ..lane
+            })
+        });
+        let rest = Vec::from_iter(rest);
+        self.claim_once(store, rest, terms).await
+    }
+
+    fn count_in(&self, lane: &Lane) -> u32 {
+        self.by_topic.get(&lane.topic).map_or(0, |count| *count as u32)
+    }
+
+    /// Runs one claim statement, and adds its messages.
+    async fn claim_once(
         &mut self,
         store: &dyn DeliveryStore,
         lanes: Vec<Lane>,
@@ -226,12 +264,12 @@ impl ClaimProgress {
             match store.claim(&lanes, terms).await {
                 Ok(claimed) => claimed,
                 Err(error) if self.outcome.claims.is_empty() => return Err(error),
-                // Earlier statements have leased messages, which must not be dropped because of this
-                // error.
+                // Earlier statements have leased messages, which must not be dropped because of
+                // this error.
                 Err(_) => Claimed::default(),
             };
         let may_have_left_some = claims.iter().any(|(claim, _)| claim.message.has_large_headers());
-        for Lane { topic, slots, order, .. } in lanes {
+        for Lane { topic, slots, order, runs, .. } in lanes {
             let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
             // A search for first attempts skips retries, so it can't tell that nothing is due.
             if found < slots as usize && terms.pick != Pick::FirstAttempts && !may_have_left_some {
@@ -240,7 +278,9 @@ impl ClaimProgress {
                     self.outcome.exhausted_topics.insert(topic.clone());
                 }
             }
-            *self.by_topic.entry(topic).or_default() += found;
+            let lists = followers.values().filter(|list| list[0].0.message.topic == topic);
+            let batched_followers = if runs.is_batched { lists.map(Vec::len).sum() } else { 0 };
+            *self.by_topic.entry(topic).or_default() += found + batched_followers;
         }
         self.outcome.claims.append(&mut claims);
         self.outcome.followers.extend(followers);

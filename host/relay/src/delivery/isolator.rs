@@ -42,7 +42,8 @@ pub struct Isolator {
     /// The parts that may still contain results that can be written. They are tried before
     /// `locked`.
     splitting: VecDeque<ResultBatch>,
-    /// The single results that have met a lock or keep failing, and since when they have waited.
+    /// The single results and runs that have met a lock or keep failing, and since when they have
+    /// waited.
     locked: VecDeque<(ResultBatch, Instant)>,
 }
 
@@ -101,7 +102,7 @@ impl Isolator {
     /// part started to wait for a lock.
     async fn write(&mut self, mut part: ResultBatch, since: Instant) {
         match self.writer.try_once(&part).await {
-            Ok(()) => {}
+            Ok(()) => self.splitting.extend(part.later.map(|later| *later)),
             Err(error) if error.is_refused() && part.settlements.len() == 1 => {
                 match replace_rejected(part, &error.reason()) {
                     Some(replacement) => self.splitting.push_back(replacement),
@@ -109,6 +110,10 @@ impl Isolator {
                         self.writer.outage.note(&error);
                     }
                 }
+            }
+            Err(error) if error.is_refused() && part.is_one_run() => {
+                part.defer_second_half();
+                self.splitting.push_back(part);
             }
             Err(error) if error.is_refused() => self.splitting.extend(part.split()),
             // No backoff is needed: the statement has already waited for the lock.
@@ -138,11 +143,12 @@ impl Isolator {
         }
     }
 
-    /// Splits a part that has failed, or lets a single result wait for its next try.
+    /// Splits a part that has failed, or lets a single result or run wait for its next try.
     fn narrow_down(&mut self, part: ResultBatch, since: Instant) {
         let part = self.writer.without_abandoned(part);
         match part.settlements.len() {
-            1 => self.locked.push_back((part, since)),
+            0 => {}
+            _ if part.is_one_run() => self.locked.push_back((part, since)),
             _ => self.splitting.extend(part.split()),
         }
     }
@@ -150,15 +156,17 @@ impl Isolator {
     /// Tries to write a single result without its dead-letter events, and returns whether that
     /// worked. If not, the result keeps them.
     async fn write_without_event(&mut self, result: &mut ResultBatch, error: &OutboxError) -> bool {
-        let events = std::mem::take(&mut result.settlements[0].events);
+        // Only the last result of a run can be a dead letter.
+        let last = result.settlements.len() - 1;
+        let events = std::mem::take(&mut result.settlements[last].events);
         if events.is_empty() {
             return false;
         }
         let is_written = self.writer.try_once(result).await.is_ok();
         if is_written {
-            report_dropped_event(&result.settlements[0], &error.to_string());
+            report_dropped_event(&result.settlements[last], &error.to_string());
         } else {
-            result.settlements[0].events = events;
+            result.settlements[last].events = events;
         }
         is_written
     }

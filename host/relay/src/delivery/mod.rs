@@ -22,6 +22,7 @@
 
 mod attempt;
 mod batch_calls;
+mod batched_runs;
 mod changes;
 mod checkpoints;
 mod claimer;

@@ -76,8 +76,16 @@ pub trait WaitingRun: Send + Sync {
 /// all new calls when it is full. If its write meets a row lock or is rejected, it moves to a
 /// backlog, which can only stop its own topic.
 pub enum CountedIn {
-    ResultBuffer { _permit: OwnedSemaphorePermit },
-    LockedBacklog { _entry: BacklogEntry },
+    ResultBuffer {
+        _permit: OwnedSemaphorePermit,
+    },
+    /// The result buffer, with permits that the results of a batched run share.
+    Run {
+        _permit: Arc<OwnedSemaphorePermit>,
+    },
+    LockedBacklog {
+        _entry: BacklogEntry,
+    },
 }
 
 impl PendingResult {
@@ -85,6 +93,11 @@ impl PendingResult {
     /// application's triggers.
     pub fn publishes(&self) -> bool {
         self.resources.publishing.is_some() || !self.settlement.events.is_empty()
+    }
+
+    /// Returns whether the next result is of the same batched run.
+    pub fn is_mid_run(&self) -> bool {
+        self.settlement.follower().is_some() && self.resources.run.is_none()
     }
 
     /// Returns whether other messages can start or have to stop once it is written, or a released
@@ -111,11 +124,19 @@ pub struct ResultBatch {
     pub resources: Vec<Resources>,
     /// Whether an earlier try may have succeeded, although its response was lost.
     pub may_be_written: bool,
+    /// Later results of the same run, which may be written only after these.
+    pub later: Option<Box<ResultBatch>>,
 }
 
 impl ResultBatch {
     pub fn new(statement: Statement, may_be_written: bool) -> ResultBatch {
-        ResultBatch { statement, settlements: Vec::new(), resources: Vec::new(), may_be_written }
+        ResultBatch {
+            statement,
+            settlements: Vec::new(),
+            resources: Vec::new(),
+            may_be_written,
+            later: None,
+        }
     }
 
     pub fn push(&mut self, settlement: Settlement, resources: Resources) {
@@ -136,16 +157,39 @@ impl ResultBatch {
         }
     }
 
+    /// Returns whether it has a single result, or only those of one batched run.
+    pub fn is_one_run(&self) -> bool {
+        self.settlements.array_windows().all(|[one, next]| one.follower() == Some(next.id))
+    }
+
     /// Splits the batch by topic, since a database trigger that rejects or blocks a write usually
-    /// concerns one topic. A batch with a single topic is split into at most [`PARTS`] parts.
+    /// concerns one topic. A batch with a single topic is split into at most [`PARTS`] parts. The
+    /// results of a run stay together.
     pub fn split(self) -> Vec<ResultBatch> {
         let has_one_topic = self.settlements.windows(2).all(|pair| pair[0].topic == pair[1].topic);
-        if has_one_topic {
-            let part_size = self.settlements.len().div_ceil(PARTS);
-            self.group_by(|index, _, _| index / part_size).into_values().collect()
-        } else {
-            self.group_by(|_, settlement, _| settlement.topic.clone()).into_values().collect()
+        if !has_one_topic {
+            return self
+                .group_by(|_, settlement, _| settlement.topic.clone())
+                .into_values()
+                .collect();
         }
+        let mut run_of = vec![0];
+        for [one, next] in self.settlements.array_windows() {
+            run_of.push(run_of[run_of.len() - 1] + usize::from(one.follower() != Some(next.id)));
+        }
+        let runs_per_part = (run_of[run_of.len() - 1] + 1).div_ceil(PARTS);
+        self.group_by(|index, _, _| run_of[index] / runs_per_part).into_values().collect()
+    }
+
+    /// Moves the second half of a run's results to [`ResultBatch::later`].
+    pub fn defer_second_half(&mut self) {
+        let half = self.settlements.len() / 2;
+        self.later = Some(Box::new(ResultBatch {
+            settlements: self.settlements.split_off(half),
+            resources: self.resources.split_off(half),
+            later: self.later.take(),
+            ..ResultBatch::new(self.statement, self.may_be_written)
+        }));
     }
 
     /// Drops and logs the results whose `give_up_at` has passed.
@@ -166,7 +210,7 @@ impl ResultBatch {
         self,
         key_of: impl Fn(usize, &Settlement, &Resources) -> K,
     ) -> BTreeMap<K, ResultBatch> {
-        let ResultBatch { statement, settlements, resources, may_be_written } = self;
+        let ResultBatch { statement, settlements, resources, may_be_written, .. } = self;
         let mut groups = BTreeMap::new();
         for (index, (settlement, resources)) in settlements.into_iter().zip(resources).enumerate() {
             let key = key_of(index, &settlement, &resources);

@@ -28,7 +28,7 @@ use super::rounds::Round;
 use super::stall::Stall;
 use super::writer::{RetryTerms, Writer};
 
-/// The most results in one statement.
+/// The most results in one statement, apart from the rest of a batched run.
 const BATCH_MAX: usize = 500;
 
 /// The longest that a result waits for others, unless it waits for a round.
@@ -178,17 +178,27 @@ impl Results {
 
     /// Queues a result for writing.
     pub fn submit(&self, result: PendingResult) {
-        let Sender { results, state } =
-            if result.publishes() { &self.publishing } else { &self.plain };
+        self.send(result.publishes(), [result]);
+    }
+
+    /// Queues the results of a batched run, which stay adjacent and in order.
+    pub fn submit_together(&self, results: Vec<PendingResult>) {
+        self.send(results.iter().any(PendingResult::publishes), results);
+    }
+
+    fn send(&self, publishes: bool, new: impl IntoIterator<Item = PendingResult>) {
+        let Sender { results, state } = if publishes { &self.publishing } else { &self.plain };
         let mut waiting = state.waiting.lock();
-        waiting.count += 1;
         let round = *self.round.lock();
         let now = Instant::now();
-        let at = write_at(result.urgency, waiting.count, self.buffer_free(), round, now);
-        state.write_by(&mut waiting, at);
-        // The batcher outlives this side. If it panicked, the leases expire and the messages are
-        // redelivered.
-        let _ = results.send(result);
+        for result in new {
+            waiting.count += 1;
+            let at = write_at(result.urgency, waiting.count, self.buffer_free(), round, now);
+            state.write_by(&mut waiting, at);
+            // The batcher outlives this side. If it panicked, the leases expire and the messages
+            // are redelivered.
+            let _ = results.send(result);
+        }
     }
 }
 
@@ -294,7 +304,9 @@ impl Queue {
 
     /// Moves the queued results into `ready` without waiting.
     fn receive_queued(&mut self, ready: &mut Vec<PendingResult>) {
-        while ready.len() < BATCH_MAX
+        // A run is sent under this lock, so it is either missing or complete.
+        let _waiting = self.state.waiting.lock();
+        while (ready.len() < BATCH_MAX || ready.last().is_some_and(PendingResult::is_mid_run))
             && let Ok(more) = self.results.try_recv()
         {
             ready.push(more);

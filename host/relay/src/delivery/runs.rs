@@ -1,5 +1,6 @@
 //! Holds the *followers* of a run: messages of an ordered key that were claimed together with its
-//! head. A busy key then needs one statement per message, instead of a claim for each.
+//! head. A busy key then needs one statement per message, instead of a claim for each. With
+//! `batch.runs`, `batched_runs.rs` applies instead.
 //!
 //! **A follower starts only once the result before it is saved as delivered.** So a crash repeats
 //! at most one message of a key. Any other result ends the run, as do a lost lease, a shutdown, and
@@ -10,11 +11,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use outboxd_base::plugins::Route;
-use outboxd_core::{Admission, InRun, MessageId, Reason};
+use outboxd_core::{Admission, InRun, MessageId, Outcome};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::attempt::{Attempts, LeasedMessage, host_fault};
+use super::attempt::{Attempts, LeasedMessage};
 use super::result_batch::WaitingRun;
 
 /// Followers are released this long after their claim, so that another relay can continue.
@@ -37,10 +38,8 @@ impl Run {
         for follower in followers {
             follower.count_as_follower(-1);
             let attempts = follower.attempts.clone();
-            let error = "released because it has to wait for an earlier message of its key";
             let dropped = LeasedMessage { in_run: InRun::Dropped, ..follower };
-            let outcome = host_fault(Reason::Interrupted, error.into());
-            attempts.span.in_scope(|| attempts.skip(dropped, outcome));
+            attempts.span.in_scope(|| attempts.skip(dropped, Outcome::behind_earlier_message()));
         }
     }
 }

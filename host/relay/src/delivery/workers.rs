@@ -22,13 +22,14 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::attempt::{Attempts, LeasedMessage, STOPPED_ERROR, host_fault};
+use super::batched_runs;
 use super::result_batch::{CountedIn, PendingResult, Resources, Urgency};
 use super::slots::{Runnable, Worker};
 use crate::capacity::{Finished, MessageInfo, Released};
 
 impl Attempts {
-    /// Queues the messages of a claim, and starts those that have a slot. `requested_at` is when the
-    /// claim was sent to the database, from which its leases are timed.
+    /// Queues the messages of a claim, and starts those that have a slot. `requested_at` is when
+    /// the claim was sent to the database, from which its leases are timed.
     ///
     /// At most one crash suspect starts, and only after the other suspects have been released.
     pub async fn start(
@@ -71,7 +72,8 @@ impl Attempts {
         }
     }
 
-    /// Queues claimed messages, none of which may be a crash suspect. Their followers wait.
+    /// Queues claimed messages, none of which may be a crash suspect. Their followers wait,
+    /// unless the plugin has `batch.runs`.
     fn enqueue_claims(
         self: &Arc<Self>,
         claims: Vec<(Claim, Previous)>,
@@ -80,7 +82,20 @@ impl Attempts {
     ) {
         let mut routes = HashMap::new();
         let mut track = |claim| self.track_lease(claim, &mut routes, requested_at, None);
-        let mut messages = Vec::from_iter(claims.into_iter().map(&mut track));
+        let mut messages = Vec::with_capacity(claims.len());
+        for claim in claims {
+            let first = track(claim);
+            let batch = first.route.as_ref().and_then(|route| route.limits.batch);
+            let id = first.claim.message.id;
+            let start = messages.len();
+            messages.push(first);
+            if batch.is_some_and(|batch| batch.runs)
+                && let Some(rest) = followers.remove(&id)
+            {
+                messages.extend(rest.into_iter().map(&mut track));
+                batched_runs::link(&mut messages[start..]);
+            }
+        }
         if !followers.is_empty() {
             let behind = |first: &LeasedMessage| followers.remove(&first.claim.message.id);
             let lists = Vec::from_iter(messages.iter().map(behind));
@@ -142,6 +157,7 @@ impl Attempts {
             joining: None,
             claimed_together: None,
             run: None,
+            batched_run: None,
             in_run: InRun::Last,
             _running: self.running.token(),
         }

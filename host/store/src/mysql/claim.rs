@@ -25,8 +25,8 @@ use crate::lookahead::Edge;
 use crate::row::{ClaimRow, finish_claims, milliseconds};
 use crate::{ClaimTerms, OutboxError};
 
-/// Another relay's claim locks more keys than it takes. So a claim that finds only locked keys tries
-/// again after these delays, instead of leaving the messages until its next poll.
+/// Another relay's claim locks more keys than it takes. So a claim that finds only locked keys
+/// tries again after these delays, instead of leaving the messages until its next poll.
 const DELAYS_FOR_LOCKED_KEYS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(20)];
 
 #[async_trait]

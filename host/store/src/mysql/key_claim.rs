@@ -119,10 +119,10 @@ impl<'a> KeyTransaction<'a> {
         }
         if !locked.is_empty() {
             let first = fill!(sql.first_waiting, topic, list(locked.iter().map(|row| &row.key)));
-            let count = search.per_key().max(found.followers_per_key as i64 + 1) + 1;
+            let count = search.per_key().max(found.run_length as i64) + 1;
             for (key, pending, held) in session.rows::<FirstWaiting>(first).await? {
                 // A key may have got its first pending message since, and one behind that.
-                if found.followers_per_key > 0 {
+                if found.run_length > 1 {
                     session.queue(fill!(sql.read_waiting, topic, key, "live", count));
                 }
                 if held.is_some() {

@@ -34,8 +34,8 @@ impl Postgres {
             .bind(numbers(KeySearch::free_keys_max))
             .bind(Vec::from_iter(searches.iter().map(KeySearch::reads_busy_keys)))
             .bind(numbers(KeySearch::per_key))
-            .bind(numbers(|search| search.lane.runs.followers_per_key.into()))
-            .bind(numbers(|search| search.lane.runs.followers.into()))
+            .bind(numbers(|search| search.lane.runs.length.into()))
+            .bind(numbers(|search| search.lane.runs.messages.into()))
             .bind(i64::from(terms.lapses_max))
             .bind(terms.only_first());
         let rows = self.claims.run(move |connection| Box::pin(query.fetch_all(connection))).await?;

@@ -77,8 +77,8 @@ async fn read_keys(
         .bind(search.free_keys_max())
         .bind(search.reads_busy_keys())
         .bind(search.per_key())
-        .bind(search.lane.runs.followers_per_key)
-        .bind(search.lane.runs.followers)
+        .bind(search.lane.runs.length)
+        .bind(search.lane.runs.messages)
         .bind(terms.lapses_max)
         .bind(terms.only_first());
     let mut found = group_rows(&read.fetch_all(&mut *connection).await?, 1)?.remove(0);

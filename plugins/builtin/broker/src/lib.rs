@@ -10,6 +10,8 @@ mod outgoing;
 mod properties;
 mod settings;
 
+use std::collections::BTreeSet;
+
 use outboxd_lean as _;
 use outboxd_plugin::broker::{self, Outgoing, Protocol};
 use outboxd_plugin::{Failure, Message, Outcomes, cancel, context, retry};
@@ -31,7 +33,19 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     let (settings, protocol) = configuration()?;
     let mut valid = Vec::with_capacity(messages.len());
     let mut outcomes = Outcomes::with_capacity(messages.len());
+    // With `batch.runs`, a key stops at a message that can't be built. The host stops it at one
+    // that the broker doesn't confirm.
+    let has_runs = outboxd_plugin::setting("outboxd:batch-runs").is_ok();
+    let mut stopped = BTreeSet::new();
     for message in messages {
+        let run = message.key.as_ref().filter(|_| has_runs).map(|key| (&message.topic, key));
+        if run.is_some_and(|run| stopped.contains(&run)) {
+            outcomes.push(Err(retry(
+                "not sent, because an earlier message of its key has failed",
+                None,
+            )));
+            continue;
+        }
         let prepared =
             outgoing(message, &settings, protocol, message.traceparent().map(Into::into))
                 .map_err(cancel);
@@ -41,7 +55,10 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
                 // The broker's result replaces this below.
                 outcomes.push(Ok(()));
             }
-            Err(failure) => outcomes.push(Err(failure)),
+            Err(failure) => {
+                stopped.extend(run);
+                outcomes.push(Err(failure));
+            }
         }
     }
     if !valid.is_empty() {

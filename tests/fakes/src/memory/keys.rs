@@ -90,7 +90,7 @@ impl Table {
             let held =
                 waiting.iter().filter(|(.., state)| *state == State::Held).map(|(_, id, _)| *id);
             ids.extend(stored.head.iter().chain(&stored.turns));
-            ids.extend(waiting.iter().take(found.followers_per_key + 2).map(|(_, id, _)| id));
+            ids.extend(waiting.iter().take(found.run_length + 1).map(|(_, id, _)| id));
             ids.extend(held.clone().take(search.per_key() as usize + 1));
             let mut key = FoundKey {
                 place: names.len().to_string(),
@@ -121,6 +121,7 @@ impl Table {
             is_due: row.available_at <= self.now(),
             is_first: row.is_first_attempt(),
             is_new: row.reason.is_none(),
+            is_expired: row.expires_at.is_some_and(|expires_at| expires_at <= self.now()),
             lapses: row.lapses_after_claim(),
             is_barred: self.is_cancelled(id, row),
             has_large_headers: row.has_large_headers(),

@@ -378,8 +378,8 @@ impl Relay {
     ) -> Result<(), OutboxError> {
         let requested_at = Instant::now();
         // In a topic that is limited by key, a key's retries and first attempts may compete for one
-        // slot. A coin toss decides between them, because strict alternation could fall in step with
-        // the order in which keys are claimed.
+        // slot. A coin toss decides between them, because strict alternation could fall in step
+        // with the order in which keys are claimed.
         let retries_win_toss = (self.draw_jitter)().share() >= 0.5;
         let mut limited_by_key = claim_request.reservations.iter().filter(|reservation| {
             reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. }))

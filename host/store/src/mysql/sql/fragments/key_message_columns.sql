@@ -7,6 +7,7 @@ m.state,
 m.available_at <= utc_timestamp(6) as is_due,
 {is_first_attempt} as is_first,
 m.reason is null as is_new,
+(m.expires_at <= utc_timestamp(6)) is true as is_expired,
 least(m.lapses, 2147483646) + (m.state = 'processing') as lapses,
 not ({not_cancelled}) as is_barred,
 length(m.headers) > {large_headers_bytes} as has_large_headers

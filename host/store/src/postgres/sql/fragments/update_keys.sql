@@ -8,15 +8,19 @@ locked as materialized (
         o.rest_ms,
         o.rest_cause,
         case when o.failed > 0 then greatest(k.failures, o.failed) else coalesce(o.failed, k.failures) end as new_failures,
-        (k.head = any (o.ended) and (array_remove(k.turns, k.head))[1] = any (o.followers)) is true as continues_run,
+        (k.head = any (o.ended) and r.remaining[1] = any (o.followers)) is true as continues_run,
         (k.head = any (o.ended) or k.turns && o.ended and (k.head is null or k.head = any (k.turns))) is true as loses_head,
-        case when k.turns && o.ended then array(select t.id from unnest(k.turns) as t (id) where t.id <> all (o.ended)) else k.turns end as remaining
+        r.remaining
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
         select {l.tenant}l.ctid as place, l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
         {from_key_row}
         for no key update of l
     ) as k
+    cross join lateral (
+        select case when k.turns && o.ended then array(select t.id from unnest(k.turns) as t (id) where t.id <> all (o.ended)) else k.turns end
+        offset 0
+    ) as r (remaining)
     where k.head = any (o.ids) or k.turns && o.ids
 ),
 -- A key that was written since this statement began may have held messages that it cannot see. That
@@ -43,7 +47,7 @@ updated_keys as (
         case
             -- free_at stays the same within a run, because changing an indexed column would prevent
             -- a HOT update.
-            when l.continues_run then l.free_at
+            when l.continues_run and l.rest_ms = 0 then l.free_at
             when l.rest_ms > 0 or l.loses_head then greatest(l.free_at, now() + l.rest_ms * interval '1 millisecond')
             else l.free_at
         end,

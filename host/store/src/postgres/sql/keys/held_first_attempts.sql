@@ -6,7 +6,7 @@ from unnest($1::text[], $2::bigint[], $3::bigint[]) with ordinality as asked (pl
 cross join lateral (select l.topic, l.key from {keys} as l where l.ctid = asked.place::tid limit 1) as k
 cross join lateral (
     (
-        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason
+        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason, h.expires_at
         from only {table} as h
         where h.topic = k.topic
             and h.key = k.key
@@ -17,7 +17,7 @@ cross join lateral (
     )
     union all
     (
-        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason
+        select h.ctid, h.xmin, h.id, h.topic, h.key, h.headers, h.seq, h.state, h.available_at, h.attempts, h.lapses, h.reason, h.expires_at
         from only {table} as h
         where h.topic = k.topic
             and h.key = k.key

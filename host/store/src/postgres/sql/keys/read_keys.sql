@@ -7,7 +7,7 @@
 --   $6 free keys to read
 --   $7 whether to read busy keys
 --   $8 the slots of a key, or 0 if it is ordered
---   $9 and $10 the most followers of a key, and of all keys
+--   $9 and $10 the most messages in a run, and in all runs
 --   $11 maximum number of lease expiries
 --   $12 whether only first attempts count as due
 -- Each key and message is looked up separately. The planner expects one or two rows in each of
@@ -15,7 +15,7 @@
 select lane.number - 1 as search, (date_part('epoch', now()) * 1000)::bigint as now, found.*
 from unnest(
     $1::text[], $2::bigint[], $3::uuid[], $4::bigint[], $5::bigint[], $6::bigint[], $7::boolean[], $8::bigint[], $9::bigint[], $10::bigint[]
-) with ordinality as lane (topic, due_us, id, due_max, keys_max, free_max, reads_busy, per_key, followers_per_key, followers, number)
+) with ordinality as lane (topic, due_us, id, due_max, keys_max, free_max, reads_busy, per_key, run_length, in_runs, number)
 cross join lateral (
     with due as materialized (
         select d.ctid as place, d.id, d.key, d.available_at
@@ -65,7 +65,7 @@ cross join lateral (
         where counted.not_busy <= lane.keys_max
     ),
     share as materialized (
-        select least(lane.followers_per_key, lane.followers / greatest(max(asked.not_busy), 1)) as followers, max(asked.not_busy) as keys
+        select greatest(least(lane.run_length, lane.in_runs / greatest(max(asked.not_busy), 1)), 1) as run_length, max(asked.not_busy) as keys
         from asked
     )
     select
@@ -80,7 +80,7 @@ cross join lateral (
         end as free_at,
         a.failures::bigint as failures,
         a.cause,
-        null::bigint as followers_per_key,
+        null::bigint as run_length,
         null::boolean as is_complete,
         m.*
     from asked as a
@@ -100,7 +100,7 @@ cross join lateral (
                     and w.key = a.key
                     and w.state in ('pending', 'held')
                 order by w.seq, w.id
-                limit (select share.followers from share) + 2
+                limit (select share.run_length from share) + 1
             )
             || case when a.place is not null and lane.per_key > 0 then array(
                 select h.ctid
@@ -117,7 +117,7 @@ cross join lateral (
     union all
     select
         null, null, null, null, null, null, null,
-        share.followers,
+        share.run_length,
         (select count(*) from due) < lane.due_max
             and greatest((select count(*) from free), (select count(*) from due where due.key is null), share.keys) < lane.keys_max,
         m.*

@@ -7,7 +7,7 @@
 --   ?6 free keys to read
 --   ?7 whether to read busy keys
 --   ?8 the slots of a key, or 0 if it is ordered
---   ?9 and ?10 the most followers of a key, and of all keys
+--   ?9 and ?10 the most messages in a run, and in all runs
 --   ?11 maximum number of lease expiries
 --   ?12 whether only first attempts count as due
 -- A key's place is its rowid. If it has no row, it is the negated rowid of one of its messages.
@@ -53,7 +53,7 @@ asked as materialized (
     from (select *, sum(not is_busy) over (order by since, first_id rows unbounded preceding) as not_busy from named where ?7 or not is_busy)
     where not_busy <= ?5
 ),
-share as materialized (select min(?9, ?10 / max(coalesce(max(not_busy), 0), 1)) as followers, coalesce(max(not_busy), 0) as keys from asked)
+share as materialized (select max(min(?9, ?10 / max(coalesce(max(not_busy), 0), 1)), 1) as run_length, coalesce(max(not_busy), 0) as keys from asked)
 select *
 from (
     select
@@ -61,7 +61,7 @@ from (
         iif(asked.key_place is null, null, '') as version,
         asked.head, asked.turns, asked.free_at, asked.failures, asked.cause,
         (select now from clock) as now,
-        null as followers_per_key,
+        null as run_length,
         null as is_complete,
         {key_message_columns}
     from asked
@@ -76,7 +76,7 @@ from (
             from {table} as m
             where m.topic = ?1 and m.key = asked.key and m.state in ('pending', 'held')
             order by m.rowid
-            limit (select followers from share) + 2
+            limit (select run_length from share) + 1
         )
         union all
         select * from (
@@ -91,7 +91,7 @@ from (
     select
         null, null, null, null, null, null, null,
         (select now from clock),
-        share.followers,
+        share.run_length,
         (select count(*) from due) < ?4 and max((select count(*) from free), (select count(*) from due where due.key is null), share.keys) < ?5,
         {key_message_columns}
     from share

@@ -183,7 +183,7 @@ fn unfilled_lanes(lanes: &[Lane], claimed: &Claimed) -> Vec<Lane> {
             lane.slots = lane.slots.saturating_sub(*count);
             lane.idle = lane.idle.saturating_sub(*count);
             lane.runs.messages = lane.runs.messages.saturating_sub(count + followers);
-            if lane.runs.is_batched {
+            if lane.runs.is_batched && followers > 0 {
                 lane.slots = lane.slots.min(lane.runs.messages);
             }
         }

@@ -133,7 +133,11 @@ pub struct Chosen<K> {
 /// and those that can start usually come first. A busy relay doesn't hold the messages that cannot
 /// start, so it needs a larger window to fill a large claim.
 pub(crate) fn window_size(lane: &Lane) -> i64 {
-    let claim_size = i64::from(if lane.runs.is_batched { lane.runs.messages } else { lane.slots });
+    let claim_size = i64::from(if lane.runs.is_batched {
+        lane.runs.messages.max(lane.slots)
+    } else {
+        lane.slots
+    });
     let rows_max = if lane.idle == 0 { claim_size.clamp(500, 2000) } else { 500 };
     (8 * claim_size).clamp(200, rows_max)
 }

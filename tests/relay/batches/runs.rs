@@ -1,6 +1,7 @@
 //! Batches with `batch.runs`, which hold several messages of an ordered key.
 
 use std::fs;
+use std::time::Duration;
 
 use outboxd_test_support::http::wait_until;
 use outboxd_test_support::receiver::{Answer, Receiver};
@@ -107,7 +108,10 @@ fn a_success_behind_a_failure_is_sent_again_and_listed_as_a_problem() {
 
     stage.wait_until_delivered(40);
 
-    assert_eq!(sent(&receiver, "a"), Vec::from_iter((0..40).chain(30..40)));
+    // How far the first run reaches depends on how long the call before it took.
+    let sent = sent(&receiver, "a");
+    let first_round = sent.len() as u64 - 10;
+    assert_eq!(sent, Vec::from_iter((0..first_round).chain(30..40)));
     let retried = listed(&stage, "delivered").into_iter().filter(|row| row["attempts"] != 1);
     assert_eq!(Vec::from_iter(retried.map(|row| row["id"].clone())), [&*ids[30]]);
     relay.wait_for_log("a handler must stop a key at its first failure");
@@ -137,6 +141,25 @@ fn the_guides_handler_stops_only_the_key_that_has_failed() {
     assert_delivered_at_first_attempt(&stage, 32);
     assert_eq!(receiver.count(), 33);
     assert!(!relay.log().contains("first failure"), "{}", relay.log());
+}
+
+#[test]
+fn runs_are_short_enough_for_a_slow_target() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    receiver.answer(|_| Answer::status(200).after(Duration::from_millis(300)));
+    install(&stage, &receiver, &format!("{RUNS}\nlimits.deadline = '5s'"));
+    let handler = "import { inOrder, post, retry, setting } from 'outboxd';
+        export const handleBatch = inOrder(() => {
+          if (!post(setting('url'), {}).ok) throw retry('down');
+        });";
+    fs::write(stage.plugins().join("rows.js"), handler).unwrap();
+    publish(&stage, "a", 30, None);
+    let _relay = stage.relay();
+
+    assert_delivered_at_first_attempt(&stage, 30);
+
+    assert_eq!(receiver.count(), 30);
 }
 
 #[test]

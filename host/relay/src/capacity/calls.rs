@@ -258,8 +258,16 @@ impl<M> Capacity<M> {
     }
 
     /// Stops counting a batch call, and wakes the outboxes that can use its slot.
-    pub fn finish_batch(&mut self, outbox: OutboxId, name: &str, messages: usize, now: Instant) {
+    pub fn finish_batch(
+        &mut self,
+        outbox: OutboxId,
+        name: &str,
+        messages: usize,
+        started: Instant,
+        now: Instant,
+    ) {
         if let Some(plugin) = self.plugins.get_mut(name) {
+            plugin.measure_batch(messages, now - started);
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
             // A message of the batch that has no follower wakes the outbox when it finishes.

@@ -54,6 +54,8 @@ pub(super) struct PluginAccount<M> {
     pub last_call_duration: Option<Duration>,
     /// Its claimed messages that wait for an earlier one of their key. See [`super::runs`].
     pub followers: usize,
+    /// The most messages in the batched runs of a claim. See [`super::runs`].
+    pub messages_in_time: u32,
     /// Limits the slots of failing customer endpoints.
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
@@ -83,6 +85,7 @@ impl<M> PluginAccount<M> {
             batched_messages: 0,
             last_call_duration: None,
             followers: 0,
+            messages_in_time: u32::MAX,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
             odd_slot: OddSlot::new(now),

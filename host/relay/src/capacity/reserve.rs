@@ -85,7 +85,7 @@ impl Reservation {
             if slots > 0 {
                 let runs = match order {
                     Order::ByKey { .. } if self.runs.is_batched => {
-                        RunLimits { messages: slots, ..self.runs }
+                        RunLimits { messages: slots.min(self.runs.messages), ..self.runs }
                     }
                     Order::ByKey { .. } => RunLimits { messages, ..self.runs },
                     Order::None | Order::Limited { .. } => RunLimits::default(),

@@ -19,14 +19,26 @@ const RUN_TIME: Duration = Duration::from_millis(400);
 /// A crash costs each follower an attempt, and a failure releases all of them.
 const RUN_LENGTH_MAX: u32 = 50;
 
+/// How long a call with batched runs should take. A longer one keeps new keys waiting, and loses
+/// all of its progress at its deadline.
+const BATCHED_RUN_TIME: Duration = Duration::from_secs(2);
+
 impl<M> PluginAccount<M> {
+    /// Notes how many messages a batch call can take in time, judging by one that has ended.
+    pub(super) fn measure_batch(&mut self, messages: usize, took: Duration) {
+        let time =
+            BATCHED_RUN_TIME.min(self.limits.deadline.map_or(Duration::MAX, |time| time / 2));
+        // Rounding up lets runs grow if the time doesn't depend on their length.
+        self.messages_in_time = (messages as f64 * time.div_duration_f64(took)).ceil() as u32;
+    }
+
     /// Returns the limits of the runs in a claim of `claim_size` messages. `save_time` is how long
     /// the outbox takes to save a result.
     pub(super) fn run_limits(&self, claim_size: usize, save_time: Duration) -> RunLimits {
         let limits = &self.limits;
         if let Some(batch) = limits.batch.filter(|batch| batch.runs) {
             let length = self.batch_load().map_or(batch.count, |load| load.messages_per_call);
-            let messages = claim_size as u32;
+            let messages = self.messages_in_time.min(claim_size as u32);
             return RunLimits { length: length as u32, messages, is_batched: true };
         }
         // Under a rate limit or a shared limit, only a claim gets permission to start calls. With

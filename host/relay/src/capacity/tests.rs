@@ -215,10 +215,25 @@ fn nothing_is_claimed_for_batch_calls_that_have_started() {
         relay.capacity.start_batch("rows", 1, relay.now).unwrap();
         relay.claimable("rows")
     });
-    relay.capacity.finish_batch(0, "rows", 1, relay.now);
+    relay.capacity.finish_batch(0, "rows", 1, relay.now, relay.now);
 
     assert_eq!(claimable, [500, 0]);
     assert_eq!((relay.claimable("rows"), relay.capacity.to_wake.pop()), (500, Some(0)));
+}
+
+#[test]
+fn batched_runs_are_as_long_as_a_call_of_two_seconds() {
+    let mut relay = Relay::new(64, 1, 2);
+    relay.add("rows", 1, false);
+    let plugin = relay.capacity.existing_plugin("rows");
+    plugin.limits.batch =
+        Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: true });
+    let mut after = |messages, took_ms| {
+        plugin.measure_batch(messages, Duration::from_millis(took_ms));
+        plugin.run_limits(2000, Duration::ZERO).messages
+    };
+
+    assert_eq!([after(500, 10), after(10, 6000), after(1, 1500), after(1, 9000)], [2000, 4, 2, 1]);
 }
 
 #[test]

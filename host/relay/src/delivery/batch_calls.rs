@@ -4,7 +4,7 @@
 //! enters this [`BatchGate`] before each batch call, which is how the relay learns of the call.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outboxd_base::plugins::{BatchGate, OpenBatch};
@@ -40,6 +40,7 @@ pub struct BatchCalls {
 struct BatchCall {
     calls: BatchCalls,
     messages: usize,
+    started: Instant,
 }
 
 #[async_trait]
@@ -66,7 +67,13 @@ impl BatchGate for BatchCalls {
             let may_have_room = self.slots.shared_limit_may_have_room.notified();
             match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now))
             {
-                Ok(()) => return Ok(Box::new(BatchCall { calls: self.clone(), messages })),
+                Ok(()) => {
+                    return Ok(Box::new(BatchCall {
+                        calls: self.clone(),
+                        messages,
+                        started: now(),
+                    }));
+                }
                 // Try again when there may be room, or at the next start time if that is known.
                 Err(retry_at) => {
                     timeout_at(retry_at.unwrap_or(give_up_at).into(), may_have_room).await.ok()
@@ -83,7 +90,9 @@ impl BatchGate for BatchCalls {
 impl Drop for BatchCall {
     fn drop(&mut self) {
         let BatchCalls { slots, outbox, plugin, .. } = &self.calls;
-        slots.with(|capacity, now| capacity.finish_batch(*outbox, plugin, self.messages, now));
+        slots.with(|capacity, now| {
+            capacity.finish_batch(*outbox, plugin, self.messages, self.started, now)
+        });
         slots.shared_limit_may_have_room.notify_waiters();
     }
 }

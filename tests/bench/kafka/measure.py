@@ -49,10 +49,11 @@ settings.destination = "outbox.event.{topic}"
 @dataclass(frozen=True)
 class Outboxd:
     is_ordered: bool = True
-    has_batches: bool = False
+    # The lines of its manifest about batches.
+    batch: str = ""
 
     def manifest(self) -> str:
-        return f"{MANIFEST}ordered = {json.dumps(self.is_ordered)}\n" + ("[batch]\ncount = 500\n" if self.has_batches else "")
+        return f"{MANIFEST}ordered = {json.dumps(self.is_ordered)}\n{self.batch}"
 
 
 @dataclass(frozen=True)
@@ -72,20 +73,22 @@ TUNED = {
     "extended.headers.enabled": False,
 }
 SHAPES = {"a key per event": "i", "3 events per key": "i / 3", "1,000 keys": "i % 1000", "10 keys": "i % 10", "1 key": "1"}
+BATCHES = "batch.count = 500\n"
+RUNS = BATCHES + "batch.runs = true\n"
 BASELINE = "Debezium"
 ROWS = {
     BASELINE: Row(TUNED, "i / 3"),
     "Debezium, defaults": Row({}, "i / 3"),
-    "unordered, batches": Row(Outboxd(is_ordered=False, has_batches=True), "i"),
+    "unordered, batches": Row(Outboxd(is_ordered=False, batch=BATCHES), "i"),
     **{
-        shape + suffix: Row(Outboxd(has_batches=has_batches), key)
+        shape + suffix: Row(Outboxd(batch=batch), key)
         for shape, key in SHAPES.items()
-        for suffix, has_batches in (("", False), (", batches", True))
+        for suffix, batch in (("", ""), (", batches", BATCHES), (", runs", RUNS))
     },
     "latency: Debezium": Row({**TUNED, "poll.interval.ms": 1, "producer.override.linger.ms": 0}),
     "latency: Debezium, defaults": Row({}),
     "latency: outboxd": Row(Outboxd()),
-    "latency: outboxd, batches": Row(Outboxd(has_batches=True)),
+    "latency: outboxd, runs": Row(Outboxd(batch=RUNS)),
 }
 WARM_UP = [Row(TUNED, "i", 200_000)] * 3
 

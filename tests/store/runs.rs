@@ -269,7 +269,8 @@ async fn after_a_crash_each_message_of_a_run_goes_alone_in_order(store: TestStor
         let alone = store.claim_run(9).await;
 
         assert_eq!(ids(&alone), [*id]);
-        assert_eq!((alone[0].attempt, alone[0].lapses), (Attempt(2), 1));
+        let may_have_started = *id == published[1];
+        assert_eq!((alone[0].attempt, alone[0].lapses), (Attempt(2), may_have_started.into()));
         let renewed = store.outbox.renew(&Vec::from_iter(lost.iter().map(held)), LEASE).await;
         assert_eq!(renewed.unwrap(), [LeaseStatus::Lost; 4], "the old run can continue");
         store.settle_one(&alone[0], Transition::Delivered).await;

@@ -194,17 +194,20 @@ impl CallEgress {
         results
     }
 
-    /// Puts the messages of each key into one run. A message has the key of the outbox message
-    /// whose ID it has. If the handler made the ID up, its own key counts.
+    /// Puts the messages of each key into one run. A message has the topic and key of the outbox
+    /// message whose ID it has. If the handler made the ID up, its own key counts, and those
+    /// without one share a run.
     fn assign_runs(&self, messages: &mut [Outgoing]) {
-        let claims = self.batch.get().into_iter().flat_map(|claims| claims.iter());
-        let keys: HashMap<_, _> =
-            claims.map(|it| (it.message.shown_id().0, it.message.key.as_deref())).collect();
         let mut runs = HashMap::new();
-        for (position, Outgoing { id, key, run, .. }) in messages.iter_mut().enumerate() {
-            let outbox_key = id.parse().ok().and_then(|id| keys.get(&id).copied());
-            let key = outbox_key.unwrap_or(key.as_deref());
-            *run = key.map(|key| *runs.entry(key).or_insert(position));
+        let assigned = Vec::from_iter(messages.iter().enumerate().map(|(position, message)| {
+            let topic_and_key = match self.message_in_batch(message) {
+                Some(original) => (Some(&original.topic), Some(original.key.as_deref()?)),
+                None => (None, message.key.as_deref()),
+            };
+            Some(*runs.entry(topic_and_key).or_insert(position))
+        }));
+        for (message, run) in messages.iter_mut().zip(assigned) {
+            message.run = run;
         }
     }
 

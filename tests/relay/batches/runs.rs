@@ -1,6 +1,7 @@
 //! Batches with `batch.runs`, which hold several messages of an ordered key.
 
 use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use outboxd_test_support::http::wait_until;
@@ -141,6 +142,30 @@ fn the_guides_handler_stops_only_the_key_that_has_failed() {
     assert_delivered_at_first_attempt(&stage, 32);
     assert_eq!(receiver.count(), 33);
     assert!(!relay.log().contains("first failure"), "{}", relay.log());
+}
+
+#[test]
+fn a_failure_that_the_handler_ignores_in_the_middle_of_a_run_is_retried() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    install(&stage, &receiver, &format!("{RUNS}\nretry.max_attempts = 100"));
+    let handler = "import { inOrder, jsonOf, log, post, setting } from 'outboxd';
+        export const handleBatch = inOrder((message) => {
+          if (!post(setting('url'), jsonOf(message)).ok) log('not sent');
+        });";
+    fs::write(stage.plugins().join("rows.js"), handler).unwrap();
+    let has_failed = AtomicBool::new(false);
+    receiver.answer(move |request| {
+        let fails = request.json()["n"] == 30 && !has_failed.swap(true, SeqCst);
+        Answer::status(if fails { 503 } else { 200 })
+    });
+    publish(&stage, "a", 40, None);
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(40);
+
+    let tries = receiver.received().into_iter().filter(|request| request.json()["n"] == 30);
+    assert_eq!(tries.count(), 2);
 }
 
 #[test]

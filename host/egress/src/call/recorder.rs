@@ -17,7 +17,7 @@ use http::{HeaderMap, Method};
 use outboxd_base::redact::RecordRedactor;
 use outboxd_brokers::{Outgoing, Protocol};
 use outboxd_core::transcript::{Exchange, Transcript};
-use outboxd_core::{Claim, MessageId};
+use outboxd_core::{Claim, Message, MessageId};
 
 use super::idempotency::SentKeys;
 use super::request_record::{Position, RequestRecord, StatusCheck, header_texts, split_origin};
@@ -161,7 +161,8 @@ impl CallEgress {
                 self.redactor.watch_header(&name.to_ascii_lowercase(), value.as_bytes());
             }
         }
-        let payload = self.payload_in_batch(message).unwrap_or_else(|| self.payload());
+        let in_batch = self.message_in_batch(message);
+        let payload = in_batch.map_or_else(|| self.payload(), |it| it.payload.as_bytes());
         let mut record =
             SendRecord::new(broker, message, payload, is_email, self.records_in_full());
         record.is_captured = self.captures_broker(broker);
@@ -184,6 +185,20 @@ impl CallEgress {
                 (!record.has_succeeded()).then(|| "a failed send to a broker".into())
             }
         }
+    }
+
+    /// Describes a request that writes, has failed, and was not sent again with success.
+    pub fn abandoned_write_failure(&self, check: StatusCheck) -> Option<String> {
+        let mut last_tries = BTreeMap::new();
+        let recorder = self.recorder.lock();
+        for (_, entry) in &recorder.entries {
+            if let Entry::Request { record, .. } = entry
+                && !record.method.is_safe()
+            {
+                last_tries.insert((&record.url, record.stable_checksum()), record);
+            }
+        }
+        last_tries.into_values().find_map(|record| record.describe_failure(check))
     }
 
     /// Returns the idempotency keys of the requests in the record.
@@ -265,13 +280,12 @@ impl CallEgress {
         self.single_claim().map_or(&[], |claim| claim.message.payload.as_bytes())
     }
 
-    /// Returns the payload of the outbox message that a broker message names. The binary search
-    /// works because a relay sorts a batch by ID.
-    fn payload_in_batch(&self, send: &Outgoing) -> Option<&[u8]> {
+    /// Returns the message of the batch whose ID a broker message has.
+    pub(crate) fn message_in_batch(&self, send: &Outgoing) -> Option<&Message> {
         let batch = self.batch.get()?;
-        let shown_id = outbox_message_id(send)?;
-        let index = batch.binary_search_by_key(&shown_id, |claim| claim.message.shown_id()).ok()?;
-        Some(batch[index].message.payload.as_bytes())
+        let ids = || batch.iter().map(|claim| claim.message.shown_id()).zip(0..).collect();
+        let index = self.batch_indexes.get_or_init(ids).get(&outbox_message_id(send)?)?;
+        Some(&batch[*index].message)
     }
 
     /// Returns `None` unless the call has exactly one message.

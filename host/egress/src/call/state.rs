@@ -53,6 +53,8 @@ pub struct SharedState {
     pub(crate) recipient: Option<Arc<Recipient>>,
     /// All messages of the call, if it is a batch call.
     pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
+    /// The index of each of those messages, by the ID that the handler sees.
+    pub(crate) batch_indexes: OnceLock<std::collections::HashMap<outboxd_core::MessageId, usize>>,
     /// Slows the call's requests to a destination that throttles them. Unset if it isn't paced.
     pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
     /// Counts the bodies that are read into memory. Unset outside of the sandbox.
@@ -146,6 +148,7 @@ impl CallEgress {
             claim,
             recipient,
             batch: OnceLock::new(),
+            batch_indexes: OnceLock::new(),
             pacing: OnceLock::new(),
             memory: OnceLock::new(),
             call_deadline: OnceLock::new(),

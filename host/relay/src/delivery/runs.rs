@@ -86,12 +86,11 @@ impl LeasedMessage {
 
 impl Attempts {
     /// Returns whether a route's messages may be claimed in runs. A crash costs each follower an
-    /// attempt and a lease expiry, neither of which may be its last.
+    /// attempt, which must not be its last.
     pub fn allows_runs(&self, route: &Route) -> bool {
         route.spacing.is_zero()
             && route.admission == Admission::Open
             && route.policy.max_attempts > 1
-            && self.max_lapses > 1
     }
 
     /// Makes a run of each list of followers, and starts the timer that ends them.

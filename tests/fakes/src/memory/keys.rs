@@ -32,9 +32,10 @@ impl Row {
     }
 
     /// Holds the message until it gets a slot. If it was `processing`, its lease has expired, which
-    /// counts as a lapse.
+    /// counts unless it was its first.
     fn hold(&mut self) {
-        self.lapses = self.lapses.saturating_add(u32::from(self.state == State::Processing));
+        let counts = self.state == State::Processing && self.attempts > 1;
+        self.lapses = self.lapses.saturating_add(u32::from(counts));
         self.lease_id = None;
         self.state = State::Held;
     }

@@ -103,8 +103,8 @@ won as materialized (
 held as (
     update only {table} as m
     set state = 'held',
-        -- If the message is still `processing`, its lease has expired.
-        lapses = least(coalesce(m.lapses, 0), 2147483646) + case when m.state = 'processing' then 1 else 0 end,
+        -- An expired lease counts, unless it was the first: a follower may never have started.
+        lapses = least(coalesce(m.lapses, 0), 2147483646) + case when m.state = 'processing' and m.attempts > 1 then 1 else 0 end,
         lease_id = null
     where m.ctid = any (array(select unnest(won.to_hold) from won))
     returning 1

@@ -331,7 +331,7 @@ async fn a_topic_may_become_ordered_while_messages_are_in_flight(store: TestStor
     assert_eq!(ids(&again), [published[1]]);
     store.settle_one(&again[0], Transition::Delivered).await;
     let first = store.claim_by_key(9, BLOCK).await;
-    assert_eq!((ids(&first), first[0].lapses), (vec![published[0]], 1));
+    assert_eq!((ids(&first), first[0].attempt.0), (vec![published[0]], 2));
     store.settle_one(&first[0], Transition::Delivered).await;
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[2]]);
 }

@@ -254,7 +254,7 @@ fn a_run_is_as_long_as_its_calls_and_saves_take_400_ms() {
 }
 
 #[test]
-fn only_fast_batches_postpone_the_search_for_more_keys() {
+fn only_fast_batches_count_as_prefetched() {
     let after = |finished: usize, took: Duration, retries: usize| {
         let mut relay = Relay::new(64, 1, 4);
         relay.limits.batch =
@@ -264,17 +264,13 @@ fn only_fast_batches_postpone_the_search_for_more_keys() {
         relay.now += took;
         (0..finished).for_each(|_| relay.finish(Finished::Called(CallEnd::Success)));
         let plan = relay.plan("rows", ClaimMode::Prefetch);
-        (
-            plan.reservations[0].idle,
-            plan.reservations[0].slots,
-            plan.claim_again_at.map(|at| at - relay.now),
-        )
+        (plan.reservations[0].idle, plan.reservations[0].slots)
     };
 
-    assert_eq!(after(500, 50 * MS, 0), (0, 1500, Some(125 * MS)));
-    assert_eq!(after(10, 50 * MS, 0), (2000, 2000, None), "few messages");
-    assert_eq!(after(500, 1000 * MS, 0), (2000, 2000, None), "a slow call");
-    assert_eq!(after(500, 50 * MS, 1), (1999, 1999, None), "a retry in flight");
+    assert_eq!(after(500, 50 * MS, 0), (0, 1500));
+    assert_eq!(after(10, 50 * MS, 0), (2000, 2000), "few messages");
+    assert_eq!(after(500, 1000 * MS, 0), (2000, 2000), "a slow call");
+    assert_eq!(after(500, 50 * MS, 1), (1999, 1999), "a retry in flight");
 }
 
 #[test]

@@ -69,7 +69,9 @@ impl Table {
             if row.is_due(now) && is_wanted && row.lapses_after_claim() <= terms.lapses_max {
                 let is_behind = key.and_then(|key| keys.get(key)).is_some_and(|key| {
                     let is_full = key.turns.len() as i64 >= search.per_key() && key.free_at <= now;
-                    is_full && key.head.is_some_and(|head| head != *id) && !key.turns.contains(id)
+                    let may_be_in_turns = search.per_key() > 0 || row.state == State::Processing;
+                    let is_in_turns = may_be_in_turns && key.turns.contains(id);
+                    is_full && key.head.is_some_and(|head| head != *id) && !is_in_turns
                 });
                 let position = Position { due_us: row.available_at * 1000, id: *id };
                 due.push(DueMessage { key, position, is_behind });

@@ -11,7 +11,12 @@ select
     m.`key`,
     coalesce(timestampdiff(microsecond, '1970-01-01', m.available_at), 0) as due_us,
     k.topic is null as is_new,
-    (k.head <> m.id and k.free_at <= utc_timestamp(6) and json_length(k.turns) >= ?4 and instr(k.turns, hex(m.id)) = 0) is true as is_behind
+    -- Parsing or searching a long run for every message would take milliseconds.
+    (
+        k.head <> m.id and k.free_at <= utc_timestamp(6)
+        and (?4 = 0 or json_length(k.turns) >= ?4)
+        and (?4 = 0 and m.state <> 'processing' or instr(k.turns, hex(m.id)) = 0)
+    ) is true as is_behind
 from {table} as m force index (due)
 left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`
 where m.topic = ?1

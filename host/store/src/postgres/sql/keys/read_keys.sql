@@ -18,7 +18,7 @@ from unnest(
 ) with ordinality as lane (topic, due_us, id, due_max, keys_max, free_max, reads_busy, per_key, run_length, in_runs, number)
 cross join lateral (
     with due as materialized (
-        select d.ctid as place, d.id, d.key, d.available_at
+        select d.ctid as place, d.id, d.key, d.available_at, lane.per_key > 0 or d.state = 'processing' as may_be_in_turns
         from only {table} as d
         where d.topic = lane.topic
             and d.state in ('pending', 'processing')
@@ -39,11 +39,16 @@ cross join lateral (
         limit lane.free_max
     ),
     named as (
-        select lane.topic, n.key, array_agg(n.id) as ids, array_agg(n.place) as places
+        select
+            lane.topic, n.key, array_agg(n.id) as ids, array_agg(n.place) as places,
+            -- Comparing all IDs with those of a long run would take milliseconds.
+            coalesce(array_agg(n.id) filter (where n.may_be_in_turns), '{}') as ids_for_turns
         from (
-            select due.key, due.available_at, row_number() over () as number, due.id, due.place from due where due.key is not null
+            select due.key, due.available_at, row_number() over () as number, due.id, due.place, due.may_be_in_turns
+            from due
+            where due.key is not null
             union all
-            select free.key, free.free_at, null, null, null from free
+            select free.key, free.free_at, null, null, null, false from free
         ) as n
         group by n.key
         order by min(n.available_at), min(n.number)
@@ -57,7 +62,8 @@ cross join lateral (
             left join lateral (
                 select
                     l.ctid as place, l.xmin::text as version, l.head, l.turns, l.free_at, l.failures, l.cause,
-                    l.head is not null and l.free_at <= now() and cardinality(l.turns) >= lane.per_key and not (l.turns || l.head) && o.ids as is_busy
+                    l.head is not null and l.free_at <= now() and cardinality(l.turns) >= lane.per_key
+                        and not array[l.head] && o.ids and not l.turns && o.ids_for_turns as is_busy
                 {from_key_row}
             ) as k on true
             where lane.reads_busy or k.is_busy is not true

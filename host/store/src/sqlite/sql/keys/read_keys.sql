@@ -13,7 +13,7 @@
 -- A key's place is its rowid. If it has no row, it is the negated rowid of one of its messages.
 with clock (now) as materialized (select {now}),
 due as materialized (
-    select o.rowid as place, o.id, o.key, o.available_at
+    select o.rowid as place, o.id, o.key, o.available_at, ?8 > 0 or o.state = 'processing' as may_be_in_turns
     from {table} as o
     where o.topic = ?1
         and o.state in ('pending', 'processing')
@@ -39,11 +39,12 @@ named as (
         n.key, min(n.available_at) as since, min(n.id) as first_id, min(n.place) as any_place, json_group_array(n.place) as places,
         k.rowid as key_place, k.head, k.turns, k.free_at, k.failures, k.cause,
         k.head is not null and k.free_at <= (select now from clock) and json_array_length(k.turns) >= ?8
-            and not max(n.id is k.head or instr(k.turns, n.id) > 0) as is_busy
+            -- Looking for every ID in a long run would take milliseconds.
+            and not max(n.id is k.head or case when n.may_be_in_turns then instr(k.turns, n.id) > 0 else false end) as is_busy
     from (
-        select due.key, due.available_at, due.id, due.place from due where due.key is not null
+        select due.key, due.available_at, due.id, due.place, due.may_be_in_turns from due where due.key is not null
         union all
-        select free.key, free.free_at, null, null from free
+        select free.key, free.free_at, null, null, false from free
     ) as n
     left join {keys} as k on k.topic = ?1 and k.key = n.key
     group by n.key

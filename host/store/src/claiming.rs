@@ -110,9 +110,27 @@ pub async fn claim(
         let start = starts.of(&lane.topic);
         KeySearch::new(lane, start)
     };
-    let searches = Vec::from_iter(unfilled_lanes(&keyed, &claimed).into_iter().map(search));
+    let searches = unfilled_lanes(&keyed, &claimed).into_iter().map(search);
+    let searches = Vec::from_iter(searches.map(KeySearch::of_fewest_keys));
     match claim_window(store, searches, terms).await {
-        Ok(oldest) => claimed.extend(oldest),
+        Ok(oldest) => {
+            let may_find_more_keys = oldest.may_find_more_keys;
+            claimed.extend(oldest);
+            // Limited keys with one message each leave most of a lane empty.
+            let is_half_empty = |rest: &Lane| {
+                let is_limited = matches!(rest.order, Order::Limited { .. });
+                let whole = keyed.iter().find(|lane| lane.topic == rest.topic);
+                is_limited && whole.is_some_and(|whole| 2 * rest.slots > whole.slots)
+            };
+            let mut rest = unfilled_lanes(&keyed, &claimed);
+            rest.retain(|lane| {
+                is_half_empty(lane) && !claimed.searched_topics.contains(&lane.topic)
+            });
+            if may_find_more_keys && !claimed.claims.is_empty() {
+                let searches = rest.into_iter().map(search).collect();
+                claimed.extend(claim_window(store, searches, terms).await.unwrap_or_default());
+            }
+        }
         Err(error) if claimed.claims.is_empty() => return Err(error),
         Err(_) => {}
     }

@@ -14,6 +14,9 @@ use uuid::Uuid;
 use crate::from_row::from_row;
 use crate::key_updates::StoredKey;
 
+/// How many more keys a search reads than it expects to need.
+const SPARE_KEYS: i64 = 8;
+
 /// Where and how far one lane is read.
 #[derive(Clone, Debug)]
 pub struct KeySearch {
@@ -33,8 +36,18 @@ impl KeySearch {
     pub fn new(lane: Lane, start: Position) -> Self {
         // Spare keys would take their share from the runs of the others.
         let slots = i64::from(lane.slots);
-        let keys_max = if lane.runs.is_batched { slots } else { 2 * slots + 8 };
+        let keys_max = if lane.runs.is_batched { slots } else { 2 * slots + SPARE_KEYS };
         KeySearch { window: window_size(&lane), lane, start, keys_max, is_ahead: false }
+    }
+
+    /// Reads only as many keys as it takes if each of them can fill its slots. In a backlog, most
+    /// of what a search reads of further keys would be thrown away.
+    pub(crate) fn of_fewest_keys(self) -> Self {
+        let keys_max = match self.per_key() {
+            0 => self.keys_max,
+            per_key => self.keys_max.min(i64::from(self.lane.slots) / per_key + SPARE_KEYS),
+        };
+        KeySearch { keys_max, ..self }
     }
 
     /// Returns searches that lease no followers and hold as little as they can. They get past a

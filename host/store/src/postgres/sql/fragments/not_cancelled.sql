@@ -4,6 +4,9 @@
 case
     when o.attempts = 0 and o.reason is null and strpos(o.topic, '/') = 0 and (o.key is null or o.headers ->> 'outboxd-series' is null)
         then true
+    -- This is evaluated once, and there usually is no cancellation at all.
+    when (select 1 from {control} as c where c.topic > '' and c.key > '' order by c.topic, c.key limit 1) is null
+        then true
     else (
         select 1
         from {control} as c

@@ -20,6 +20,7 @@ pub const TWO_PER_KEY: Order = Order::Limited { per_key: 2 };
 on_every_store! {
     a_limited_key_has_no_more_messages_in_flight_than_its_limit
     each_key_has_its_own_limit_and_messages_without_a_key_have_none
+    a_claim_is_filled_whether_its_keys_have_many_messages_or_one
     messages_that_wait_for_their_key_go_in_publish_order
     a_message_that_waits_for_a_retry_frees_its_slot
     a_dead_message_of_a_limited_key_blocks_nothing
@@ -81,6 +82,17 @@ async fn each_key_has_its_own_limit_and_messages_without_a_key_have_none(store: 
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
 
     assert_eq!(ids(&claims), [&published[..2], &published[3..], &free[..]].concat());
+}
+
+async fn a_claim_is_filled_whether_its_keys_have_many_messages_or_one(store: TestStore) {
+    for per_key in [1, 10] {
+        let keys = Vec::from_iter((0..60 * per_key).map(|n| format!("{per_key}-{}", n % 60)));
+        store.publish_keyed(&Vec::from_iter(keys.iter().map(String::as_str))).await;
+
+        let claims = store.claim_by_key(60, Order::Limited { per_key: 10 }).await;
+
+        assert_eq!(claims.len(), 60);
+    }
 }
 
 async fn messages_that_wait_for_their_key_go_in_publish_order(store: TestStore) {

@@ -106,31 +106,8 @@ pub async fn claim(
             Err(_) => {}
         }
     }
-    let search = |lane: Lane| {
-        let start = starts.of(&lane.topic);
-        KeySearch::new(lane, start)
-    };
-    let searches = unfilled_lanes(&keyed, &claimed).into_iter().map(search);
-    let searches = Vec::from_iter(searches.map(KeySearch::of_fewest_keys));
-    match claim_window(store, searches, terms).await {
-        Ok(oldest) => {
-            let may_find_more_keys = oldest.may_find_more_keys;
-            claimed.extend(oldest);
-            // Limited keys with one message each leave most of a lane empty.
-            let is_half_empty = |rest: &Lane| {
-                let is_limited = matches!(rest.order, Order::Limited { .. });
-                let whole = keyed.iter().find(|lane| lane.topic == rest.topic);
-                is_limited && whole.is_some_and(|whole| 2 * rest.slots > whole.slots)
-            };
-            let mut rest = unfilled_lanes(&keyed, &claimed);
-            rest.retain(|lane| {
-                is_half_empty(lane) && !claimed.searched_topics.contains(&lane.topic)
-            });
-            if may_find_more_keys && !claimed.claims.is_empty() {
-                let searches = rest.into_iter().map(search).collect();
-                claimed.extend(claim_window(store, searches, terms).await.unwrap_or_default());
-            }
-        }
+    match claim_oldest_windows(store, unfilled_lanes(&keyed, &claimed), &starts, terms).await {
+        Ok(oldest) => claimed.extend(oldest),
         Err(error) if claimed.claims.is_empty() => return Err(error),
         Err(_) => {}
     }
@@ -171,6 +148,32 @@ pub async fn claim(
         bounds.claimed(&lane.topic, leased.get(&lane.topic).copied().unwrap_or(0), takes_any);
     }
     claimed.claims.sort_by_key(|(claim, _)| claim.message.id);
+    Ok(claimed)
+}
+
+/// Reads the fewest keys that could fill the lanes. If that leaves a limited lane half empty,
+/// because its keys have few messages each, it reads more.
+async fn claim_oldest_windows(
+    store: &impl ClaimOperations,
+    mut lanes: Vec<Lane>,
+    starts: &Starts,
+    terms: ClaimTerms,
+) -> Result<Claimed, OutboxError> {
+    let search = |lane: &Lane| KeySearch::new(lane.clone(), starts.of(&lane.topic));
+    let searches = lanes.iter().map(search).map(KeySearch::of_fewest_keys).collect();
+    let mut claimed = claim_window(store, searches, terms).await?;
+
+    let has_large_headers = claimed.all().any(|claim| claim.message.has_large_headers());
+    if claimed.may_find_more_keys && !has_large_headers {
+        let counts = count_by_topic(claimed.all());
+        lanes.retain(|lane| {
+            matches!(lane.order, Order::Limited { .. })
+                && counts.get(&lane.topic).is_some_and(|count| 2 * count < lane.slots)
+                && !claimed.searched_topics.contains(&lane.topic)
+        });
+        let searches = unfilled_lanes(&lanes, &claimed).iter().map(search).collect();
+        claimed.extend(claim_window(store, searches, terms).await.unwrap_or_default());
+    }
     Ok(claimed)
 }
 

@@ -59,13 +59,6 @@ declare module 'outboxd' {
   // biome-ignore lint/suspicious/noConfusingVoidType: a function without `return` has this type
   export type BatchResult = void | (Outcome | void)[] | PromiseSettledResult<Outcome | void>[];
 
-  /**
-   * Makes a `handleBatch` that calls `deliver` for each message, and stops a key at its first failure, as `batch.runs` requires. A key's
-   * messages go one after another, and different keys concurrently.
-   */
-  // biome-ignore lint/suspicious/noConfusingVoidType: a function without `return` has this type
-  export function inOrder(deliver: (message: Message) => Outcome | void | Promise<Outcome | void>): BatchHandler;
-
   /** Other brokers refuse a message with these options. */
   export interface KafkaOptions {
     /** Defaults to the key's partition. */

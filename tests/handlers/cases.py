@@ -16,7 +16,7 @@ SETTINGS = {"dry_run": False, "limit": 5, "rate": 0.5, "quoted": "false"}
 
 JS_START = """import { cancel, get, idempotencyKey, jsonOf, log, post, publish, readSecret, request, retry } from 'outboxd';
 import { retry as again, save, saved, secret, sendAllToBroker, sendToBroker, setting, signJwt, throttled, uuid } from 'outboxd';
-import { inOrder, typedSetting, writeToRedis } from 'outboxd';
+import { typedSetting, writeToRedis } from 'outboxd';
 import { deadlineMs, pauseKey } from 'outboxd:plugin/context@1.1.0';
 import mail from './mail.html';
 import rates from './rates.json' with { type: 'json' };

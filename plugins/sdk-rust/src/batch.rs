@@ -1,9 +1,8 @@
 //! The bindings and functions that [`batch_handler!`](crate::batch_handler) expands to.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 
-use crate::{Failure, Message, Outcomes, call, retry};
+use crate::{Failure, Message, Outcomes, call};
 
 /// The batch interface is a separate WIT world, so that only plugins with a batch handler export
 /// it.
@@ -48,26 +47,6 @@ pub fn alone(message: &Message, deliver: Deliver) -> Result<(), Failure> {
     deliver_checked(std::slice::from_ref(message), deliver)?.remove(0)
 }
 
-/// Calls `deliver` for each message of a batch, and stops a key at its first failure, as
-/// `batch.runs` requires. Return its outcomes from your batch handler.
-#[must_use = "unless you return the outcomes, all messages count as delivered"]
-pub fn in_order(
-    messages: &[Message],
-    mut deliver: impl FnMut(&Message) -> Result<(), Failure>,
-) -> Outcomes {
-    let mut stopped = BTreeSet::new();
-    let mut outcomes = Outcomes::with_capacity(messages.len());
-    for message in messages {
-        let run = message.key.as_ref().map(|key| (&message.topic, key));
-        outcomes.push(if run.is_some_and(|run| stopped.contains(&run)) {
-            Err(retry("not sent, because an earlier message of its key has failed", None))
-        } else {
-            deliver(message).inspect_err(|_| stopped.extend(run))
-        });
-    }
-    outcomes
-}
-
 /// Calls the handler, and panics unless it returns one outcome per message.
 fn deliver_checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, Failure> {
     let outcomes = deliver(messages)?;
@@ -83,6 +62,7 @@ fn deliver_checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, F
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::retry;
 
     fn messages(payloads: &[&str]) -> Vec<Message> {
         let message = |payload: &&str| Message {
@@ -110,20 +90,6 @@ mod tests {
         let retried = run(&messages(&["1", "2"]), |_| Err(retry("down", None)));
 
         assert!(matches!(retried[..], [Err(Failure::Retry(_)), Err(Failure::Retry(_))]));
-    }
-
-    #[test]
-    fn in_order_stops_only_the_key_that_has_failed() {
-        let mut batch = messages(&["1", "x", "3", "4", "x", "6"]);
-        for (message, key) in batch.iter_mut().zip(["a", "a", "a", "b"]) {
-            message.key = Some(key.into());
-        }
-        let mut delivered = vec![];
-
-        let outcomes = in_order(&batch, |message| message.json::<u32>().map(|n| delivered.push(n)));
-
-        assert_eq!(delivered, [1, 4, 6]);
-        assert!(matches!(outcomes[..3], [Ok(()), Err(Failure::Cancel(_)), Err(Failure::Retry(_))]));
     }
 
     #[test]

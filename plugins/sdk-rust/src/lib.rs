@@ -43,7 +43,6 @@ pub mod bindings {
     });
 }
 
-pub use batch::in_order;
 pub use bindings::outboxd::plugin::context;
 pub use bindings::outboxd::plugin::messages::{Failure, Message};
 pub use bindings::outboxd::plugin::secrets;

@@ -1,13 +1,12 @@
 //! Batches with `batch.runs`, which hold several messages of an ordered key.
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use outboxd_test_support::http::wait_until;
+use outboxd_test_support::http::{get, wait_until};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::stage::Stage;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{assert_delivered_at_first_attempt, install, listed, rows, sizes};
 
@@ -115,6 +114,9 @@ fn a_success_behind_a_failure_is_sent_again_and_listed_as_a_problem() {
     assert_eq!(sent, Vec::from_iter((0..first_round).chain(30..40)));
     let retried = listed(&stage, "delivered").into_iter().filter(|row| row["attempts"] != 1);
     assert_eq!(Vec::from_iter(retried.map(|row| row["id"].clone())), [&*ids[30]]);
+    wait_until(&relay.admin(), "/api/failures", &ids[30]);
+    let failures = get(&relay.admin(), "/api/failures");
+    assert!(!failures.contains("earlier message"), "waiting counts as a failure: {failures}");
     relay.wait_for_log("a handler must stop a key at its first failure");
     wait_until(&relay.admin(), "/api/problems", r#""kind":"order""#);
 }
@@ -131,8 +133,10 @@ fn the_guides_handler_stops_only_the_key_that_has_failed() {
     };
     install(&stage, &receiver, block("toml"));
     fs::write(stage.plugins().join("rows.js"), block("js")).unwrap();
-    receiver
-        .answer(|request| Answer::status(if request.json()["do"] == "fail" { 400 } else { 200 }));
+    let is_bad = |row: &Value| row["do"] == "fail";
+    receiver.answer(move |request| {
+        Answer::status(if rows(request).iter().any(is_bad) { 400 } else { 200 })
+    });
     let blocked = publish(&stage, "a", 20, Some((12, "fail")));
     publish(&stage, "b", 20, None);
     let relay = stage.relay();
@@ -140,32 +144,10 @@ fn the_guides_handler_stops_only_the_key_that_has_failed() {
     stage.wait_until(&blocked[12], "dead");
 
     assert_delivered_at_first_attempt(&stage, 32);
-    assert_eq!(receiver.count(), 33);
+    let accepted = receiver.received().iter().map(rows).collect::<Vec<_>>();
+    let accepted = accepted.iter().filter(|batch| !batch.iter().any(is_bad));
+    assert_eq!(accepted.flatten().count(), 32);
     assert!(!relay.log().contains("first failure"), "{}", relay.log());
-}
-
-#[test]
-fn a_failure_that_the_handler_ignores_in_the_middle_of_a_run_is_retried() {
-    let stage = Stage::sqlite();
-    let receiver = Receiver::start();
-    install(&stage, &receiver, &format!("{RUNS}\nretry.max_attempts = 100"));
-    let handler = "import { inOrder, jsonOf, log, post, setting } from 'outboxd';
-        export const handleBatch = inOrder((message) => {
-          if (!post(setting('url'), jsonOf(message)).ok) log('not sent');
-        });";
-    fs::write(stage.plugins().join("rows.js"), handler).unwrap();
-    let has_failed = AtomicBool::new(false);
-    receiver.answer(move |request| {
-        let fails = request.json()["n"] == 30 && !has_failed.swap(true, SeqCst);
-        Answer::status(if fails { 503 } else { 200 })
-    });
-    publish(&stage, "a", 40, None);
-    let _relay = stage.relay();
-
-    stage.wait_until_delivered(40);
-
-    let tries = receiver.received().into_iter().filter(|request| request.json()["n"] == 30);
-    assert_eq!(tries.count(), 2);
 }
 
 #[test]
@@ -174,10 +156,10 @@ fn runs_are_short_enough_for_a_slow_target() {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(300)));
     install(&stage, &receiver, &format!("{RUNS}\nlimits.deadline = '5s'"));
-    let handler = "import { inOrder, post, retry, setting } from 'outboxd';
-        export const handleBatch = inOrder(() => {
-          if (!post(setting('url'), {}).ok) throw retry('down');
-        });";
+    let handler = "import { post, retry, setting } from 'outboxd';
+        export function handleBatch(messages) {
+          for (const _ of messages) if (!post(setting('url'), {}).ok) throw retry('down');
+        }";
     fs::write(stage.plugins().join("rows.js"), handler).unwrap();
     publish(&stage, "a", 30, None);
     let _relay = stage.relay();

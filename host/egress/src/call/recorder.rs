@@ -187,20 +187,6 @@ impl CallEgress {
         }
     }
 
-    /// Describes a request that writes, has failed, and was not sent again with success.
-    pub fn abandoned_write_failure(&self, check: StatusCheck) -> Option<String> {
-        let mut last_tries = BTreeMap::new();
-        let recorder = self.recorder.lock();
-        for (_, entry) in &recorder.entries {
-            if let Entry::Request { record, .. } = entry
-                && !record.method.is_safe()
-            {
-                last_tries.insert((&record.url, record.stable_checksum()), record);
-            }
-        }
-        last_tries.into_values().find_map(|record| record.describe_failure(check))
-    }
-
     /// Returns the idempotency keys of the requests in the record.
     pub fn sent_keys(&self) -> SentKeys {
         let mut keys = SentKeys::default();

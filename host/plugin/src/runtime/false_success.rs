@@ -18,9 +18,7 @@ fn failed_last_write(call: &Call, setup: &CallSetup) -> Option<String> {
     }
     // The SDKs of the interpreters report a status that the handler hasn't read.
     let check = if setup.script.is_empty() { StatusCheck::Any } else { StatusCheck::Transient };
-    // A run is often sent one by one, so the last write is only that of its last message.
-    let earlier = || setup.has_runs.then(|| call.egress.abandoned_write_failure(check))?;
-    let failure = call.egress.last_write_failure(check).or_else(earlier)?;
+    let failure = call.egress.last_write_failure(check)?;
     Some(format!(
         "the handler returned after {failure}: retry, or cancel to give up; if that write is optional, set warnings.unhandled_failure = false in the manifest"
     ))

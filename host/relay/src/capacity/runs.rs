@@ -29,7 +29,9 @@ impl<M> PluginAccount<M> {
         let time =
             BATCHED_RUN_TIME.min(self.limits.deadline.map_or(Duration::MAX, |time| time / 2));
         // Rounding up lets runs grow if the time doesn't depend on their length.
-        self.messages_in_time = (messages as f64 * time.div_duration_f64(took)).ceil() as u32;
+        let fitting = (messages as f64 * time.div_duration_f64(took)).ceil() as u32;
+        // One quick call says little about a target that was slow a moment ago.
+        self.messages_in_time = fitting.min(self.messages_in_time.max(1).saturating_mul(2));
     }
 
     /// Returns the limits of the runs in a claim of `claim_size` messages. `save_time` is how long

@@ -234,6 +234,7 @@ fn batched_runs_are_as_long_as_a_call_of_two_seconds() {
     };
 
     assert_eq!([after(500, 10), after(10, 6000), after(1, 1500), after(1, 9000)], [2000, 4, 2, 1]);
+    assert_eq!([after(1, 10), after(2, 10)], [2, 4], "runs grow back step by step");
 }
 
 #[test]

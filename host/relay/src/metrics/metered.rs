@@ -8,7 +8,8 @@ use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::Position;
 use outboxd_core::{
-    Checkpoint, KeyPauseCause, Lane, Lease, LeaseStatus, Reason, Settlement, Transition, one_line,
+    Checkpoint, InRun, KeyPauseCause, Lane, Lease, LeaseStatus, Reason, Settlement, Transition,
+    one_line,
 };
 use outboxd_store::delivery::{Claimed, DeliveryStore, Scan, Waiting, WaitingPage, WakeCause};
 use outboxd_store::{ClaimTerms, Due, Event, OutboxError, SleeperPage};
@@ -104,10 +105,11 @@ impl Metered {
                 totals.routed += 1;
             }
             self.count_pause(settlement, &totals.label);
-            // A message that was held back or discarded has not failed.
+            // A message has not failed if it was held back, discarded, or dropped from its run.
             let is_discarded =
                 matches!(settlement.transition.cause(), Some((Reason::Discarded, _)));
-            if !settlement.carryover.held_back && !is_discarded {
+            let only_waits = settlement.carryover.held_back || settlement.in_run == InRun::Dropped;
+            if !only_waits && !is_discarded {
                 self.record_if_failed(settlement, &totals.label, now);
                 self.note_if_failing(settlement);
             }

@@ -1,5 +1,5 @@
 // The module `outboxd`. Its documentation is in outboxd.d.ts, which handlers' editors read.
-import type { BatchHandler, BrokerMessage, Delay, Failure, Message, Outcome } from 'outboxd';
+import type { BrokerMessage, Delay, Failure, Outcome } from 'outboxd';
 import { host, requireMessage, requireRelay, state, warn } from '../host.ts';
 import { withPlace } from '../places.ts';
 import { console } from '../web/console.ts';
@@ -53,22 +53,6 @@ function sendAllToBroker(broker: string, messages: BrokerMessage[]): Outcome[] {
   return sendAll(broker, messages).map((failure) => failure && tracked(failure));
 }
 
-function inOrder(deliver: (message: Message) => unknown): BatchHandler {
-  if (typeof deliver !== 'function') throw new TypeError('write export const handleBatch = inOrder((message) => …)');
-  const skip = (): Failure => failures.retry('not sent, because an earlier message of its key has failed');
-  return (messages) => {
-    const lastOfKeys = new Map<string, Promise<unknown>>();
-    const results = messages.map((message) => {
-      const run = message.key === undefined ? message.id : JSON.stringify([message.topic, message.key]);
-      const next = (earlier: unknown): unknown => (earlier === undefined || earlier === null ? deliver(message) : skip());
-      const result = (lastOfKeys.get(run) ?? Promise.resolve()).then(next, skip);
-      lastOfKeys.set(run, result);
-      return result as Promise<Outcome>;
-    });
-    return Promise.allSettled(results);
-  };
-}
-
 function setting(name: string, fallback?: unknown): string {
   const text = settingText(name, fallback);
   if ((text === 'true' || text === 'false') && host.setting(SETTING_TYPE + name) === 'boolean') {
@@ -116,7 +100,6 @@ export const outboxd: typeof import('outboxd') = {
   cancel,
   get,
   idempotencyKey,
-  inOrder,
   jsonOf,
   log,
   outboxName,

@@ -12,7 +12,6 @@ from wit_world.imports import context, store
 
 from . import environment, exact_json, places, unchecked
 from .answers import Failure, cancel, no_answer, retry, throttled
-from .batches import in_order
 from .headers import ResponseHeaders
 from .host_log import log
 from .messages import (
@@ -40,7 +39,6 @@ __all__ = [
     "cancel",
     "get",
     "idempotency_key",
-    "in_order",
     "json_of",
     "log",
     "outbox_name",

@@ -1,60 +1,15 @@
-"""Helps to write `handle_batch`, and turns what it returned or raised into one outcome for each message."""
+"""Turns what `handle_batch` returned or raised into one outcome for each message."""
 
-import asyncio
-import inspect
-from collections.abc import Callable, Sequence
-from typing import Any, cast
+from collections.abc import Sequence
+from typing import cast
 
 from wit_world.imports.messages import Failure_Cancel
 
 from . import traps
-from .answers import Failure, failure_of, retried, retry
-from .messages import Message
+from .answers import Failure, failure_of, retry
 from .traps import raised_text
 
 ADVICE = "return nothing, or a list with None, retry(…) or cancel(…) for each message"
-SKIPPED = "not sent, because an earlier message of its key has failed"
-
-
-def in_order(deliver: Callable[[Message], Any]) -> Callable[[Sequence[Message]], Any]:
-    """Makes a `handle_batch` that calls `deliver` for each message, and stops a key at its first failure.
-
-    `batch.runs` requires that. If `deliver` is `async`, different keys go concurrently.
-    """
-
-    def handle_batch(messages: Sequence[Message]) -> list[object]:
-        results: list[object] = [retried(SKIPPED, None)] * len(messages)
-        for run in runs_of(messages):
-            for index in run:
-                try:
-                    results[index] = deliver(messages[index])
-                except Exception as error:
-                    results[index] = error
-                if results[index] is not None:
-                    break
-        return results
-
-    async def handle_batch_concurrently(messages: Sequence[Message]) -> list[object]:
-        results: list[object] = [retried(SKIPPED, None)] * len(messages)
-
-        async def deliver_run(run: list[int]) -> None:
-            for index in run:
-                [results[index]] = await asyncio.gather(deliver(messages[index]), return_exceptions=True)
-                if results[index] is not None:
-                    break
-
-        await asyncio.gather(*map(deliver_run, runs_of(messages)))
-        return results
-
-    return handle_batch_concurrently if inspect.iscoroutinefunction(deliver) else handle_batch
-
-
-def runs_of(messages: Sequence[Message]) -> list[list[int]]:
-    """Groups the indexes by topic and key. A message without a key is alone."""
-    runs: dict[object, list[int]] = {}
-    for index, message in enumerate(messages):
-        runs.setdefault(index if message.key is None else (message.topic, message.key), []).append(index)
-    return list(runs.values())
 
 
 def outcomes_of(result: object, count: int) -> list[Failure | None]:

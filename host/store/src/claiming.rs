@@ -151,8 +151,8 @@ pub async fn claim(
     Ok(claimed)
 }
 
-/// Reads the fewest keys that could fill the lanes. If that leaves a limited lane half empty,
-/// because its keys have few messages each, it reads more.
+/// Reads the fewest keys that could fill the lanes. If that leaves a lane half empty, it reads
+/// more: limited keys may have few messages each, or another relay may have taken the first ones.
 async fn claim_oldest_windows(
     store: &impl ClaimOperations,
     mut lanes: Vec<Lane>,
@@ -167,7 +167,7 @@ async fn claim_oldest_windows(
     if claimed.may_find_more_keys && !has_large_headers {
         let counts = count_by_topic(claimed.all());
         lanes.retain(|lane| {
-            matches!(lane.order, Order::Limited { .. })
+            !lane.runs.is_batched
                 && counts.get(&lane.topic).is_some_and(|count| 2 * count < lane.slots)
                 && !claimed.searched_topics.contains(&lane.topic)
         });
@@ -179,7 +179,7 @@ async fn claim_oldest_windows(
 
 /// Claims from the windows of these searches. If their first keys yield nothing, for example
 /// because their messages are locked, it reads the whole windows.
-pub(crate) async fn claim_window(
+async fn claim_window(
     store: &impl ClaimOperations,
     mut searches: Vec<KeySearch>,
     terms: ClaimTerms,

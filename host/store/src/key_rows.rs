@@ -43,11 +43,8 @@ impl KeySearch {
     /// Reads only as many keys as it takes if each of them can fill its slots. In a backlog, most
     /// of what a search reads of further keys would be thrown away.
     pub(crate) fn of_fewest_keys(self) -> Self {
-        let keys_max = match self.per_key() {
-            0 => self.keys_max,
-            per_key => self.keys_max.min(i64::from(self.lane.slots) / per_key + SPARE_KEYS),
-        };
-        KeySearch { keys_max, ..self }
+        let needed = i64::from(self.lane.slots) / self.per_key().max(1);
+        KeySearch { keys_max: self.keys_max.min(needed + SPARE_KEYS), ..self }
     }
 
     /// Returns searches that lease no followers and hold as little as they can. They get past a

@@ -16,7 +16,7 @@ use outboxd_core::Lane;
 use outboxd_core::failure::Position;
 use tokio::time::Instant;
 
-use crate::claiming::{ClaimOperations, claim_window};
+use crate::claiming::ClaimOperations;
 use crate::delivery::Claimed;
 use crate::key_rows::{KeySearch, window_size};
 use crate::{ClaimTerms, OutboxError};
@@ -244,9 +244,16 @@ impl<Store: ClaimOperations> Search<'_, Store> {
     /// Returns whether it has claimed a message in this window.
     async fn claim_window(&mut self, start: Position) -> Result<bool, OutboxError> {
         let keys = KeySearch::new(self.lane.clone(), start);
-        let keys = KeySearch { is_ahead: true, keys_max: keys.window + 1, ..keys };
-        let claimed = claim_window(self.store, vec![keys], self.terms).await?;
-        self.claimed.extend(Claimed { searched_topics: Vec::new(), ..claimed });
+        let first_keys = KeySearch { is_ahead: true, ..keys.of_fewest_keys() };
+        let all_keys = KeySearch { keys_max: first_keys.window + 1, ..first_keys.clone() };
+        for keys in [first_keys, all_keys] {
+            let claimed = self.store.claim_keys(&[keys], self.terms).await?;
+            let is_enough = !claimed.claims.is_empty() || !claimed.may_find_more_keys;
+            self.claimed.extend(Claimed { searched_topics: Vec::new(), ..claimed });
+            if is_enough {
+                break;
+            }
+        }
         Ok(!self.claimed.claims.is_empty())
     }
 }

@@ -223,11 +223,13 @@ fn kills_lose_and_reorder_nothing(migration: Migration) {
         scope.spawn(|| migration.produce_numbered(EVENTS, KEYS));
         for kill in 1..=KILLS {
             let relay = migration.stage.relay();
-            assert!(
-                wait_for(PATIENCE, || migration.delivered() >= kill * EVENTS / (KILLS + 1)),
-                "{}",
-                relay.log()
-            );
+            // A message that is in flight in three kills counts as their cause.
+            let suspects = "select count(*) from outbox where lapses > 0";
+            let may_kill = || {
+                migration.delivered() >= kill * EVENTS / (KILLS + 1)
+                    && number(&migration.stage.database, suspects) == 0
+            };
+            assert!(wait_for(PATIENCE, may_kill), "{}", relay.log());
             relay.kill();
         }
     });

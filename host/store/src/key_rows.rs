@@ -114,8 +114,10 @@ impl KeySearch {
             }
         }
         let runs = self.lane.runs;
+        // While keys wait for a slot, a claim leases only batched runs.
+        let length = if runs.is_batched || not_busy < keys_max { runs.length } else { 1 };
         chosen.found.run_length =
-            (runs.messages as usize / not_busy.max(1)).min(runs.length as usize).max(1);
+            (runs.messages as usize / not_busy.max(1)).min(length as usize).max(1);
         chosen.found.is_complete = is_all_read && not_busy.max(chosen.keyless.len()) < keys_max;
         chosen.keyless.truncate(keys_max);
         chosen

@@ -286,12 +286,12 @@ impl Database for MySql {
                 let keys: Vec<Vec<u8>> =
                     session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
                 let waiting: Vec<FirstWaiting> =
-                    session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
+                    session.rows(fill!(sql.first_waiting, topic, list(keys), false)).await?;
                 // A key stays as long as one of its messages is held.
                 let unused_keys = list(
                     waiting
                         .iter()
-                        .filter(|(_, _, first_held)| first_held.is_none())
+                        .filter(|(_, _, first_held, _)| first_held.is_none())
                         .map(|(key, ..)| key),
                 );
                 Ok(freed + session.execute(fill!(sql.delete_keys, topic, unused_keys)).await?)

@@ -118,11 +118,12 @@ impl<'a> KeyTransaction<'a> {
             self.keys.push((topic, row.key.clone()));
         }
         if !locked.is_empty() {
-            let first = fill!(sql.first_waiting, topic, list(locked.iter().map(|row| &row.key)));
+            let names = list(locked.iter().map(|row| &row.key));
+            let first = fill!(sql.first_waiting, topic, names, found.run_length > 1);
             let count = search.per_key().max(found.run_length as i64) + 1;
-            for (key, pending, held) in session.rows::<FirstWaiting>(first).await? {
-                // A key may have got its first pending message since, and one behind that.
-                if found.run_length > 1 {
+            for (key, pending, held, has_second) in session.rows::<FirstWaiting>(first).await? {
+                // Most keys have one message, and a statement for each would be slow.
+                if has_second {
                     session.queue(fill!(sql.read_waiting, topic, key, "live", count));
                 }
                 if held.is_some() {

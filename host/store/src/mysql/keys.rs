@@ -18,8 +18,8 @@ use crate::key_updates::{KeyUpdate, KeyUpdates, StoredKey};
 /// A key as it is stored. It is not a `String`, because a producer may have written invalid UTF-8.
 pub(super) type KeyBytes = Vec<u8>;
 
-/// A key, its first pending message and its first held one.
-pub(super) type FirstWaiting = (KeyBytes, Option<Uuid>, Option<Uuid>);
+/// A key, its first pending message, its first held one, and whether a second one is pending.
+pub(super) type FirstWaiting = (KeyBytes, Option<Uuid>, Option<Uuid>, bool);
 
 from_row! {
     /// A message that this transaction has locked.
@@ -82,8 +82,8 @@ pub(super) async fn update_keys(
         }
         if !unused.is_empty() {
             let mut waiting: Vec<FirstWaiting> =
-                session.rows(fill!(sql.first_waiting, topic, list(unused))).await?;
-            waiting.retain(|(key, _, first_held)| {
+                session.rows(fill!(sql.first_waiting, topic, list(unused), false)).await?;
+            waiting.retain(|(key, _, first_held, _)| {
                 first_held.is_none() && changed.remove(key).is_some()
             });
             session.queue(fill!(sql.delete_keys, topic, list(waiting.iter().map(|(key, ..)| key))));

@@ -4,12 +4,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use outboxd_core::failure::Position;
-use outboxd_core::{Lane, MessageId};
+use outboxd_core::{Lane, MessageId, State};
 use uuid::Uuid;
 
 use super::claim::{LargeHeaders, LeaseTerms, from_position};
 use super::keys::{FirstWaiting, KeyBytes, LockedKey, write_keys};
-use super::literal::{fill, list};
+use super::literal::{Sql, fill, list};
 use super::session::Session;
 use crate::delivery::Claimed;
 use crate::from_row::from_row;
@@ -19,6 +19,9 @@ use crate::row::finish_claims;
 
 /// The most free keys of a topic that are read at once, so that the statements fit into a packet.
 const FREE_KEYS_MAX: i64 = 1000;
+
+/// A server's stack limits the parts of a union.
+const QUERIES_PER_UNION: usize = 50;
 
 from_row! {
     /// A row of `due_with_keys.sql`.
@@ -117,21 +120,8 @@ impl<'a> KeyTransaction<'a> {
             found.keys.push(FoundKey { place, version, stored, now, messages: Vec::new() });
             self.keys.push((topic, row.key.clone()));
         }
-        if !locked.is_empty() {
-            let names = list(locked.iter().map(|row| &row.key));
-            let first = fill!(sql.first_waiting, topic, names, found.run_length > 1);
-            let count = search.per_key().max(found.run_length as i64) + 1;
-            for (key, pending, held, has_second) in session.rows::<FirstWaiting>(first).await? {
-                // Most keys have one message, and a statement for each would be slow.
-                if has_second {
-                    session.queue(fill!(sql.read_waiting, topic, key, "live", count));
-                }
-                if held.is_some() {
-                    session.queue(fill!(sql.read_waiting, topic, key, "held", count));
-                }
-                ids.extend(pending.map(MessageId));
-            }
-        }
+        let waiting = first_waiting(session, search, &locked, found.run_length).await?;
+        ids.extend(waiting.iter().map(|(_, id)| MessageId(*id)));
         if !ids.is_empty() {
             session.queue(fill!(sql.read_messages, list(ids.iter().map(|id| id.0)), topic));
         }
@@ -145,6 +135,22 @@ impl<'a> KeyTransaction<'a> {
             session.queue(fill!(sql.held_first_attempts, topic, row.key, count, fill!(direction)));
         }
         add_messages(&mut found, &indexes, session.send().await?);
+
+        // If one of a key's first messages has been cancelled since, a later one would take its
+        // place in the plan, and could overtake some that were not read.
+        let is_gone = |(key, id): &&(KeyBytes, Uuid)| {
+            let mut read = found.keys[indexes[key]].messages.iter();
+            !read.any(|it| {
+                it.position.id.0 == *id && matches!(it.state, State::Pending | State::Held)
+            })
+        };
+        let outdated =
+            BTreeSet::from_iter(waiting.iter().filter(is_gone).map(|(key, _)| indexes[key]));
+        for index in outdated.into_iter().rev() {
+            found.keys.remove(index);
+            found.is_complete = false;
+            self.has_skipped_keys = true;
+        }
         Ok(found)
     }
 
@@ -260,6 +266,37 @@ impl<'a> KeyTransaction<'a> {
         let lanes: Vec<Lane> = self.searches.iter().map(|search| search.lane.clone()).collect();
         Ok(Taken { claims: finish_claims(claims, &lanes, self.terms.payload_max), ..taken })
     }
+}
+
+/// Returns the IDs of the first waiting messages of these keys, as far as a plan needs them.
+async fn first_waiting(
+    session: &mut Session<'_>,
+    search: &KeySearch,
+    keys: &[LockedKey],
+    run_length: usize,
+) -> sqlx::Result<Vec<(KeyBytes, Uuid)>> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let sql = session.sql;
+    let topic = &search.lane.topic;
+    let first =
+        fill!(sql.first_waiting, topic, list(keys.iter().map(|row| &row.key)), run_length > 1);
+    let count = search.per_key().max(run_length as i64) + 1;
+    let mut waiting = Vec::new();
+    let mut queries = Vec::new();
+    for (key, pending, held, has_second) in session.rows::<FirstWaiting>(first).await? {
+        let read = |phase| fill!(sql.read_waiting, topic, key, phase, count);
+        queries.extend(has_second.then(|| read("live")));
+        queries.extend(held.map(|_| read("held")));
+        waiting.extend(pending.map(|id| (key, id)));
+    }
+    // These return only IDs, because planning a query for a message's columns takes a millisecond.
+    for queries in queries.chunks(QUERIES_PER_UNION) {
+        session.queue(Sql::union_all(queries.iter().cloned()));
+    }
+    waiting.extend(session.send().await?);
+    Ok(waiting)
 }
 
 /// Adds messages to their keys, whose `indexes` in `found` are given.

@@ -268,6 +268,9 @@ impl<M> Capacity<M> {
     ) {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.measure_batch(messages, now - started);
+            if plugin.limits.batch.is_some_and(|batch| batch.runs && 2 * messages >= batch.count) {
+                plugin.long_run_at = Some(now);
+            }
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
             // A message of the batch that has no follower wakes the outbox when it finishes.

@@ -56,6 +56,8 @@ pub(super) struct PluginAccount<M> {
     pub followers: usize,
     /// The most messages in the batched runs of a claim. See [`super::runs`].
     pub messages_in_time: u32,
+    /// When a batch with runs last ended that was at least half full.
+    pub long_run_at: Option<Instant>,
     /// Limits the slots of failing customer endpoints.
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
@@ -86,6 +88,7 @@ impl<M> PluginAccount<M> {
             last_call_duration: None,
             followers: 0,
             messages_in_time: u32::MAX,
+            long_run_at: None,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
             odd_slot: OddSlot::new(now),
@@ -229,7 +232,9 @@ impl<M> PluginAccount<M> {
         // The messages that it finishes in 50 ms, or zero if a plugin with the initial concurrency
         // would not prefetch at that rate.
         let messages_per_50_ms = self.prefetch.queue_size(CONCURRENCY_START, now);
-        if messages_per_50_ms == 0 {
+        // One busy key finishes its runs in bursts, which 50 ms often miss.
+        let has_long_runs = self.long_run_at.is_some_and(|at| now < at + FAST_CALL);
+        if messages_per_50_ms == 0 && !has_long_runs {
             return None;
         }
         // Claim 200 ms of work. The claim may find nothing but retries, so it stays within their

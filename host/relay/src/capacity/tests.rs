@@ -255,6 +255,25 @@ fn a_run_is_as_long_as_its_calls_and_saves_take_400_ms() {
 }
 
 #[test]
+fn long_runs_count_as_fast_batches_between_their_bursts() {
+    let idle_after = |messages: usize, pause: Duration| {
+        let mut relay = Relay::new(64, 1, 4);
+        relay.limits.batch =
+            Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO, runs: true });
+        relay.add("rows", 1, false);
+        relay.capacity.start_batch("rows", messages, relay.now).unwrap();
+        relay.capacity.finish_batch(0, "rows", messages, relay.now, relay.now + MS);
+        relay.finish(Finished::Called(CallEnd::Success));
+        relay.now += pause;
+        relay.plan("rows", ClaimMode::Prefetch).reservations[0].idle
+    };
+
+    assert_eq!(idle_after(500, 200 * MS), 0);
+    assert!(idle_after(10, 200 * MS) > 0, "a short run");
+    assert!(idle_after(500, 1000 * MS) > 0, "the backlog has ended");
+}
+
+#[test]
 fn only_fast_batches_count_as_prefetched() {
     let after = |finished: usize, took: Duration, retries: usize| {
         let mut relay = Relay::new(64, 1, 4);

@@ -29,10 +29,6 @@ const FRAME_HEADER_BYTES: usize = 9;
 /// A larger request may wait in socket buffers long after it was written.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// hyper copies a whole frame into its write buffer, which keeps its size for as long as the
-/// connection lasts. So a larger frame is passed on in parts.
-const FRAME_BYTES_MAX: usize = 64 << 10;
-
 /// A handle to the progress. A connection, its stream and the body of its request share it.
 #[derive(Clone, Default)]
 pub(crate) struct Progress(Arc<Mutex<State>>);
@@ -97,7 +93,7 @@ impl Progress {
         state.response = None;
         state.resend = if may_resend { Resend::Possible } else { Resend::Impossible };
         state.copy.clear();
-        request.map(|body| TrackedBody { body, rest: Bytes::new(), progress: self.clone() })
+        request.map(|body| TrackedBody { body, progress: self.clone() })
     }
 
     /// Records bytes that were written to the socket. Returns whether the request can still be
@@ -213,8 +209,6 @@ impl Progress {
 /// A request body that reports its end.
 pub(crate) struct TrackedBody {
     body: RequestBody,
-    /// The part of the last frame that hyper doesn't have yet.
-    rest: Bytes,
     progress: Progress,
 }
 
@@ -232,52 +226,22 @@ impl Body for TrackedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
-        let frame = match std::mem::take(&mut self.rest) {
-            rest if rest.is_empty() => ready!(Pin::new(&mut self.body).poll_frame(cx)),
-            rest => Some(Ok(Frame::data(rest))),
-        };
-        let first_part = |mut data: Bytes| {
-            self.rest = data.split_off(data.len().min(FRAME_BYTES_MAX));
-            data
-        };
-        let frame = frame.map(|result| result.map(|frame| frame.map_data(first_part)));
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         self.progress.0.lock().upload = match &frame {
             Some(Err(error)) => Upload::Failed(error.clone()),
             // hyper stops polling at the announced length, so `None` may never come. A frame that
             // leaves no bytes to send is therefore the end too.
-            Some(Ok(_)) if self.size_hint().exact() != Some(0) => Upload::Open,
+            Some(Ok(_)) if self.body.size_hint().exact() != Some(0) => Upload::Open,
             Some(Ok(_)) | None => Upload::Buffered,
         };
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.rest.is_empty() && self.body.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint() + SizeHint::with_exact(self.rest.len() as u64)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use http_body_util::BodyExt as _;
-
-    use super::super::body::full;
-    use super::*;
-
-    #[tokio::test]
-    async fn a_large_body_goes_in_parts_and_ends_with_the_last() {
-        let bytes = Bytes::from_iter((0..200_000u32).map(|n| (n % 251) as u8));
-        let progress = Progress::default();
-        let mut body = progress.track(Request::new(full(bytes.clone())), false).into_body();
-
-        for part in bytes.chunks(FRAME_BYTES_MAX) {
-            assert!(!body.is_end_stream() && matches!(progress.0.lock().upload, Upload::Open));
-            assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), part);
-        }
-
-        assert!(body.is_end_stream() && matches!(progress.0.lock().upload, Upload::Buffered));
+        self.body.size_hint()
     }
 }

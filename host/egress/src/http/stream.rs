@@ -9,7 +9,7 @@
 //! written to a new socket, and continues there. Copying the bytes costs each request far less than
 //! cloning its headers would, and works for streamed bodies too.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -132,10 +132,30 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    /// Otherwise hyper copies a whole body into a buffer, which keeps its size for as long as the
+    /// connection lasts.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let written = ready!(ready!(this.poll_socket()).poll_write(cx, bytes));
-        let written = this.ignore_reset(written, bytes.len())?;
-        let is_resendable = this.progress.note_write(&bytes[..written]);
+        let written = ready!(ready!(this.poll_socket()).poll_write_vectored(cx, slices));
+        let written = this.ignore_reset(written, slices.iter().map(|slice| slice.len()).sum())?;
+        let mut left = written;
+        let mut is_resendable = false;
+        for slice in slices {
+            let part = &slice[..slice.len().min(left)];
+            left -= part.len();
+            is_resendable = this.progress.note_write(part);
+        }
         this.set_ack_timeout(is_resendable);
         Poll::Ready(Ok(written))
     }

@@ -402,7 +402,10 @@ impl World {
 
     fn has_ended(&self, id: &str, state: &str, attempts: usize) -> bool {
         let message = self.stage.show(id);
-        message["state"] == state && message["history"].as_array().map_or(0, Vec::len) == attempts
+        // A message that was claimed behind a failure is released without a call.
+        let history = message["history"].as_array().into_iter().flatten();
+        let calls = history.filter(|entry| entry["result"] != "released");
+        message["state"] == state && calls.count() == attempts
     }
 
     fn is_queue_paused(&self) -> bool {

@@ -114,8 +114,8 @@ impl Broker {
         self.record_result(sent, started.elapsed())
     }
 
-    /// Sends many messages, and waits in between only within a [run](Outgoing::run). Returns a result
-    /// for each, in their order.
+    /// Sends many messages, and waits in between only within a [run](Outgoing::run). Returns a
+    /// result for each, in their order.
     pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let started = Instant::now();
         let can_pipeline = self.options().protocol == Protocol::Kafka;

@@ -37,7 +37,8 @@ pub struct EgressPolicy {
     pub tcp: Vec<TcpPeer>,
     /// For each granted broker, the destinations that the plugin may send to.
     pub brokers: BTreeMap<String, Vec<TopicPattern>>,
-    /// Whether a batch may have several messages of an ordered key. A broker then gets them in order.
+    /// Whether a batch may have several messages of an ordered key. A broker then gets them in
+    /// order.
     pub batches_have_runs: bool,
     pub manifest: ManifestName,
 }

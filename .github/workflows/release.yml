@@ -1,4 +1,4 @@
-# A tag such as v0.7.0 builds and tests every platform, and then drafts a GitHub release with the packages.
+# A tag such as v0.8.0 builds and tests every platform, and then drafts a GitHub release with the packages.
 # Nothing goes to a registry: see RELEASING.md.
 name: release
 

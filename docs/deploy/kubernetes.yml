@@ -37,7 +37,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: outboxd
-          image: outboxd:0.7.0
+          image: outboxd:0.8.0
           # A pod is ready only with a live version of every plugin, so a broken one stops the rollout.
           args: [run, --require-plugins]
           ports:

@@ -1,7 +1,7 @@
 //! Renders a form's fields with what was typed, and with the error beside its field.
 
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::safe_text;
 
 use crate::error::RequestError;
@@ -71,7 +71,7 @@ impl Input {
     }
 
     /// Shows a field of one line.
-    pub fn line(&self, label: &str, name: &str, initial: &str, placeholder: &str) -> Markup {
+    pub fn line(&self, label: &str, name: &str, initial: &str, placeholder: &str) -> Html {
         html! {
             label {
                 (label) input name=(name) value=(self.value(name, initial)) placeholder=(placeholder) aria-invalid=[self.invalid(name)];
@@ -81,7 +81,7 @@ impl Input {
     }
 
     /// Shows a field for a secret.
-    pub fn password(&self, label: &str, name: &str, placeholder: &str) -> Markup {
+    pub fn password(&self, label: &str, name: &str, placeholder: &str) -> Html {
         html! {
             label {
                 (label) input type="password" name=(name) value=(self.value(name, "")) placeholder=(placeholder)
@@ -92,7 +92,7 @@ impl Input {
     }
 
     /// Shows a field of several lines, which contains `value`.
-    pub fn area(&self, label: &str, name: &str, value: &str, rows: u32) -> Markup {
+    pub fn area(&self, label: &str, name: &str, value: &str, rows: u32) -> Html {
         html! {
             label.wide {
                 (label) textarea name=(name) rows=(rows) spellcheck="false" aria-invalid=[self.invalid(name)] { (value) }
@@ -101,7 +101,7 @@ impl Input {
         }
     }
 
-    pub fn checkbox(&self, label: &str, name: &str) -> Markup {
+    pub fn checkbox(&self, label: &str, name: &str) -> Html {
         html! {
             label.check {
                 input type="checkbox" name=(name) value="true" checked[!self.value(name, "").is_empty()] aria-invalid=[self.invalid(name)];
@@ -111,12 +111,12 @@ impl Input {
     }
 
     /// Shows the error of a field, if it has one.
-    pub fn error(&self, name: &str) -> Markup {
+    pub fn error(&self, name: &str) -> Html {
         self.error_of(Some(name))
     }
 
     /// Shows an error that is about no single field.
-    pub fn form_error(&self) -> Markup {
+    pub fn form_error(&self) -> Html {
         self.error_of(None)
     }
 
@@ -125,7 +125,7 @@ impl Input {
         self.mistake_in(Some(name)).map(|_| "true")
     }
 
-    fn error_of(&self, field: Option<&str>) -> Markup {
+    fn error_of(&self, field: Option<&str>) -> Html {
         html! {
             @if let Some(mistake) = self.mistake_in(field) {
                 span.mistake role="alert" { bdi { (safe_text(&sentence(&mistake.error.text()), 1000)) "." } }

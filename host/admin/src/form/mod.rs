@@ -14,7 +14,7 @@ mod receipt;
 
 use axum::extract::{Form, FromRequest as _, Request};
 use axum::http::header::ORIGIN;
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 pub use self::input::{Input, Mistake};
@@ -27,7 +27,7 @@ use crate::query::Fields;
 const NONCE_FIELD: &str = "nonce";
 
 /// Returns the hidden field that tells one rendering of a form from another.
-pub fn nonce_field() -> Markup {
+pub fn nonce_field() -> Html {
     html! { input type="hidden" name=(NONCE_FIELD) value=(Uuid::now_v7()); }
 }
 

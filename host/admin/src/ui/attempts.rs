@@ -5,7 +5,7 @@
 //! the error, and the last request and response. Its *record* has the exchanges and the log. The
 //! record is empty if the entry has no transcript, so the entry fills in what the record lacks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_core::HISTORY_ENTRIES_MAX;
 use outboxd_store::MessageDetail;
@@ -27,7 +27,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 ///
 /// `shown` remembers each long text that is passed to it. For a repeated one, `shown.text` returns
 /// "(shown above)", and `shown.is_new` returns false.
-pub fn list(message: &MessageDetail, records: &[AttemptRecord], shown: &mut ShownOnce) -> Markup {
+pub fn list(message: &MessageDetail, records: &[AttemptRecord], shown: &mut ShownOnce) -> Html {
     let history = &message.history;
     html! {
         ol.rows {
@@ -59,7 +59,7 @@ pub fn attempt(
     index: usize,
     record: &AttemptRecord,
     shown: &mut ShownOnce,
-) -> Markup {
+) -> Html {
     let entry = &message.history[index];
     let is_latest = index + 1 == message.history.len();
     let response = match entry.http_status {
@@ -112,7 +112,7 @@ pub fn attempt(
     }
 }
 
-fn exchange(exchange: &RecordedExchange, is_expanded: bool, shown: &mut ShownOnce) -> Markup {
+fn exchange(exchange: &RecordedExchange, is_expanded: bool, shown: &mut ShownOnce) -> Html {
     let is_collapsed = !is_expanded && exchange.content.is_some();
     let headers_and_bodies = html! {
         @for (name, value) in exchange.details() {
@@ -134,7 +134,7 @@ fn exchange(exchange: &RecordedExchange, is_expanded: bool, shown: &mut ShownOnc
 }
 
 /// Shows headers or a body as an item of a `dl.facts` list.
-pub fn preformatted_fact(name: &str, value: &str) -> Markup {
+pub fn preformatted_fact(name: &str, value: &str) -> Html {
     html! {
         dt { (name) }
         dd { pre tabindex="0" role="group" aria-label=(name) { (text(&pretty_json(&value.replace("\r\n", "\n"), BODY_BYTES_MAX), BODY_BYTES_MAX)) } }

@@ -1,7 +1,7 @@
 //! The page of the audit log: who changed what, and when.
 
 use axum::extract::State;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::Intervention;
 
 use super::context::url;
@@ -37,7 +37,7 @@ pub async fn show(State(admin): State<Admin>) -> PageResult {
 }
 
 /// Shows one change. `outbox` is set in a list that covers several outboxes.
-pub fn row(change: &Intervention, outbox: Option<&str>) -> Markup {
+pub fn row(change: &Intervention, outbox: Option<&str>) -> Html {
     html! {
         li {
             div {

@@ -1,12 +1,12 @@
 //! The brokers on the overview.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_brokers::BrokerInfo;
 
 use super::layout::text;
 
 /// Shows nothing if the relay has no broker.
-pub fn section(brokers: &[BrokerInfo]) -> Markup {
+pub fn section(brokers: &[BrokerInfo]) -> Html {
     html! {
         @if !brokers.is_empty() {
             section aria-labelledby="brokers" {
@@ -17,7 +17,7 @@ pub fn section(brokers: &[BrokerInfo]) -> Markup {
     }
 }
 
-fn card(broker: &BrokerInfo) -> Markup {
+fn card(broker: &BrokerInfo) -> Html {
     html! {
         li.card.stuck[broker.error.is_some()] {
             h3 { (text(&broker.name, 100)) " " small.tag { (broker.state) } }

@@ -4,7 +4,7 @@
 //! A *slot* here is a time bucket: a minute in the chart of an hour, and half an hour in that of a
 //! day.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::{minute, moment};
 use outboxd_relay::metrics::SHARE_EVERY;
 use outboxd_store::Period;
@@ -16,7 +16,7 @@ use crate::operations::format::{counted, number};
 
 /// Draws a small curve. It is hidden from screen readers, since a number next to it says the same.
 /// `class` is the CSS class for its colour.
-pub fn sparkline(values: &[i64], class: &str) -> Markup {
+pub fn sparkline(values: &[i64], class: &str) -> Html {
     // The image is 20 units high. With a margin of 1, zero is at y = 19 and the peak at y = 1.
     let points =
         scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
@@ -43,7 +43,7 @@ fn scaled_heights(values: &[i64], height_max: i64) -> impl Iterator<Item = i64> 
 /// Draws deliveries and failed attempts as two charts with separate scales, since a few failures
 /// would be invisible next to many deliveries. Each bar is a link. A table has the same links for
 /// keyboards and screen readers.
-pub fn chart(activity: &Activity, period: Period) -> Markup {
+pub fn chart(activity: &Activity, period: Period) -> Html {
     let total = &activity.total;
     let time = |slot: usize| minute(activity.start_ms(slot));
     let delivered_link = |slot: usize| {
@@ -98,7 +98,7 @@ fn bars(
     class: &str,
     noun: &str,
     link_to: &dyn Fn(usize) -> String,
-) -> Markup {
+) -> Html {
     html! {
         p.legend {
             b class=(class) { (counted(values.iter().sum::<i64>(), noun)) }
@@ -121,7 +121,7 @@ fn bars(
 }
 
 /// Says whether the chart covers all relays or only this one.
-pub fn source_note(activity: &Activity) -> Markup {
+pub fn source_note(activity: &Activity) -> Html {
     html! {
         @if activity.is_of_fleet { "Attempts on all relays. Times are UTC." } @else {
             "Attempts on this relay only: the shared rollup table cannot be read."

@@ -6,7 +6,7 @@
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::{clock, span};
 use outboxd_core::{MessageId, State as MessageState};
 use outboxd_store::{Extent, Listed};
@@ -178,7 +178,7 @@ async fn named_messages(admin: &Admin, fields: &Fields) -> Result<Vec<MessageId>
     Ok(ids)
 }
 
-fn row(Listed { summary, payload_start, .. }: &Listed) -> Markup {
+fn row(Listed { summary, payload_start, .. }: &Listed) -> Html {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", summary.id))) { (text(&summary.topic, 200)) " " code { (short_id(&summary.id)) } }
@@ -195,7 +195,7 @@ pub fn in_doubt_caveat(
     path: &str,
     terms: &Terms,
     options: &[(&str, Option<&str>)],
-) -> Markup {
+) -> Html {
     html! {
         @if let Some(caveat) = describe_in_doubt_skipped(skipped) {
             p.caveat {
@@ -207,7 +207,7 @@ pub fn in_doubt_caveat(
 }
 
 /// Warns about expired and scheduled messages, with links that include or exclude them.
-fn caveats(caveats: &Caveats, terms: &Terms) -> Markup {
+fn caveats(caveats: &Caveats, terms: &Terms) -> Html {
     html! {
         @if let Some(caveat) = caveats.describe_expired() { p.caveat { (caveat) "." } }
         @if let Some(caveat) = caveats.describe_expired_skipped() {

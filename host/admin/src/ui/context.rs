@@ -4,7 +4,7 @@
 //! The context is a task-local variable, because nearly every template would otherwise need it as
 //! an argument.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout::{hidden, link};
 use crate::form::nonce_field;
@@ -63,17 +63,17 @@ pub fn url(url: impl AsRef<str>) -> String {
 /// Returns the hidden fields of a GET form. One has its values trimmed: see `filters.rs`. The other
 /// keeps it in the selected outbox. A parameter in the form's action would be lost, because
 /// browsers replace the query with the fields.
-pub fn filter_fields() -> Markup {
+pub fn filter_fields() -> Html {
     html! { (hidden(TYPED_FIELD, "true")) @if let Some(outbox) = outbox() { (hidden("outbox", &outbox)) } }
 }
 
 /// Renders a form that posts `content` to `path`. Every POST form is made here.
-pub fn post_form(path: &str, class: &str, content: Markup) -> Markup {
+pub fn post_form(path: &str, class: &str, content: Html) -> Html {
     post_form_with_id(None, path, class, content)
 }
 
 /// Like [`post_form`], for a form that has controls elsewhere on its page.
-pub fn post_form_with_id(id: Option<&str>, path: &str, class: &str, content: Markup) -> Markup {
+pub fn post_form_with_id(id: Option<&str>, path: &str, class: &str, content: Html) -> Html {
     let csrf_token = CONTEXT.try_with(|context| context.csrf_token.clone()).ok().flatten();
     html! {
         // Without `autocomplete`, Back restores ticks by their position, in which another row may

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::MessageId;
 use outboxd_store::{Deliveries, Endpoint, EndpointDelivery, EndpointState, MessageDetail};
 
@@ -41,7 +41,7 @@ pub async fn success_rate_and_log(
     path: &str,
     fields: &Fields,
     input: &Input,
-) -> Result<(Markup, Markup), RequestError> {
+) -> Result<(Html, Html), RequestError> {
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
@@ -123,7 +123,7 @@ async fn find_page(
 }
 
 /// Shows the share of webhooks that were delivered. Those without a first result yet are ignored.
-fn success_rate(newest: &[EndpointDelivery]) -> Markup {
+fn success_rate(newest: &[EndpointDelivery]) -> Html {
     let delivered = newest.iter().filter(|delivery| delivery.status == "delivered").count() as u64;
     let has_failed = |delivery: &EndpointDelivery| match delivery.status.as_str() {
         "delivered" => false,
@@ -146,7 +146,7 @@ fn success_rate(newest: &[EndpointDelivery]) -> Markup {
     }
 }
 
-fn filter_form(path: &str, fields: &Fields, input: &Input) -> Markup {
+fn filter_form(path: &str, fields: &Fields, input: &Input) -> Html {
     let states =
         [("delivered", "delivered"), ("pending,processing,held", "waiting"), ("dead", "dead")];
     html! {
@@ -175,8 +175,8 @@ fn row(
     event_type: Option<String>,
     records: &[AttemptRecord],
     endpoint: &Endpoint,
-    form_fields: &Markup,
-) -> Markup {
+    form_fields: &Html,
+) -> Html {
     let summary = &message.summary;
     let copy = CopyInfo::of(message);
     let topic = copy.as_ref().map_or(&summary.topic, |copy| &copy.topic);

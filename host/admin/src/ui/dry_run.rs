@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, Request, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::context::{post_form_with_id, url};
@@ -61,7 +61,7 @@ pub async fn run(State(admin): State<Admin>, request: Request) -> PageResult {
 }
 
 /// Runs the dry run, and renders its results.
-async fn try_plugin(admin: &Admin, fields: &Fields) -> Result<Markup, Mistake> {
+async fn try_plugin(admin: &Admin, fields: &Fields) -> Result<Html, Mistake> {
     let filter = fields.filter(&admin.handlers.routing())?;
     let file = fields.get("file").unwrap_or_default();
     let mut responses = parse_responses(fields)?;
@@ -157,7 +157,7 @@ fn parse_responses(fields: &Fields) -> Result<ResponseSource, Mistake> {
 
 /// Says that the plugin may need a response body, and offers to try again with that of a delivered
 /// message, if there is one.
-fn sample_response_offer(sample: Option<Sample>) -> Markup {
+fn sample_response_offer(sample: Option<Sample>) -> Html {
     html! {
         div.caveat {
             p { "The body of the simulated response was missing or truncated. If the plugin reads its response, enter one under “Custom response”." }
@@ -169,7 +169,7 @@ fn sample_response_offer(sample: Option<Sample>) -> Markup {
     }
 }
 
-async fn render_page(admin: &Admin, fields: &Fields, input: &Input, results: Markup) -> Page {
+async fn render_page(admin: &Admin, fields: &Fields, input: &Input, results: Html) -> Page {
     let files = admin.candidates.files().await;
     let terms = fields.terms();
     let body = html! {
@@ -203,7 +203,7 @@ async fn render_page(admin: &Admin, fields: &Fields, input: &Input, results: Mar
     Page::new("Try a plugin", body).with_status_of(input)
 }
 
-fn row(run: &DryRun) -> Markup {
+fn row(run: &DryRun) -> Html {
     let outcome = &run.tried;
     let result_text = outcome.told();
     html! {

@@ -6,8 +6,8 @@
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
-use maud::{Markup, html};
+use axum::response::{IntoResponse, Response};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::attempts::preformatted_fact;
@@ -50,7 +50,7 @@ impl Email {
     }
 
     /// Renders items of a `dl.facts` list. `html_path` leads to [`html_body`].
-    pub fn facts(&self, html_path: &str) -> Markup {
+    pub fn facts(&self, html_path: &str) -> Html {
         html! {
             (optional_fact("subject", Some(&self.subject)))
             @if self.html.is_some() { dt { "email" } dd { iframe title="Email" sandbox=(SANDBOX) src=(url(html_path)) {} } }
@@ -109,5 +109,5 @@ pub async fn html_body(
         ("x-frame-options", "SAMEORIGIN"),
         ("x-dns-prefetch-control", "off"),
     ];
-    Ok((headers, Html(document)).into_response())
+    Ok((headers, axum::response::Html(document)).into_response())
 }

@@ -2,7 +2,7 @@
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::{KeyPauseCause, Order, endpoint_rules, endpoint_topic};
 use outboxd_store::{Endpoint, EndpointState, OutboxError};
 
@@ -70,7 +70,7 @@ pub async fn show(
 }
 
 /// Lists what keeps the endpoint from getting anything now, in the words of `waits.rs`.
-async fn obstacles(admin: &Admin, endpoint: &Endpoint) -> Result<Vec<Markup>, OutboxError> {
+async fn obstacles(admin: &Admin, endpoint: &Endpoint) -> Result<Vec<Html>, OutboxError> {
     let mut senders = admin.handlers.routing();
     senders.retain(|plugin| plugin.tenant.is_some());
     if senders.is_empty() {
@@ -116,7 +116,7 @@ pub fn path(id: &str) -> String {
     format!("/endpoints/{}", escape_path_segment(id))
 }
 
-pub fn health_tag(endpoint: &Endpoint) -> Markup {
+pub fn health_tag(endpoint: &Endpoint) -> Html {
     html! {
         @match (endpoint.state, endpoint.failing_since_ms) {
             (EndpointState::Disabled, _) => span.tag.bad { "disabled" },
@@ -126,7 +126,7 @@ pub fn health_tag(endpoint: &Endpoint) -> Markup {
     }
 }
 
-fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
+fn facts(endpoint: &Endpoint, success_rate: Html) -> Html {
     let (filter, format) = config_parts(&endpoint.config);
     let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {

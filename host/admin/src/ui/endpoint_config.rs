@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::{Changed, Endpoint};
 
 use super::context::{post_form, url};
@@ -60,7 +60,7 @@ async fn save(
 }
 
 /// Shows the two fields, which contain these values in a new form.
-pub fn inputs(input: &Input, filter: &str, format: &str) -> Markup {
+pub fn inputs(input: &Input, filter: &str, format: &str) -> Html {
     html! {
         (input.area("Filter, as JSON", "filter", input.value("filter", filter), 2))
         (input.line("Format", "format", format, "the default if empty"))

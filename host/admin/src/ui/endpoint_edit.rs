@@ -12,7 +12,7 @@ use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::endpoint_rules as rules;
 use outboxd_store::{Changed, Endpoint};
 use sha2::{Digest as _, Sha256};
@@ -36,7 +36,7 @@ const REMOVE: &str = "remove.";
 const DIGEST: &str = "digest.";
 const URL_DIGEST: &str = "url_digest";
 
-pub fn add_form(tenant: &str, input: &Input) -> Markup {
+pub fn add_form(tenant: &str, input: &Input) -> Html {
     let content = html! {
         (input.line("Tenant", "tenant", tenant, ""))
         (input.line("URL", "url", "", "https://acme.example/hooks"))
@@ -285,7 +285,7 @@ async fn edit_page(
     Ok(Page::new("Edit the endpoint", form).with_status_of(input))
 }
 
-fn new_header_row(input: &Input) -> Markup {
+fn new_header_row(input: &Input) -> Html {
     html! {
         (input.line("New header", "header_name", "", "x-api-key"))
         (input.password("Its value", "header_value", ""))

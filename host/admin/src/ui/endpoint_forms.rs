@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::now_ms;
 use outboxd_store::{Changed, Endpoint, EndpointState};
 
@@ -43,7 +43,7 @@ pub async fn named_in(admin: &Admin, fields: &Fields) -> Result<Endpoint, Reques
 }
 
 /// Names an endpoint on a page that asks about it, with the hidden fields for [`is_as_shown`].
-pub fn subject(endpoint: &Endpoint) -> Markup {
+pub fn subject(endpoint: &Endpoint) -> Html {
     html! {
         (hidden("id", &endpoint.id))
         (version_field(endpoint))
@@ -55,7 +55,7 @@ pub fn subject(endpoint: &Endpoint) -> Markup {
     }
 }
 
-pub fn version_field(endpoint: &Endpoint) -> Markup {
+pub fn version_field(endpoint: &Endpoint) -> Html {
     hidden(VERSION_FIELD, &endpoint.updated_at_ms.to_string())
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::Endpoint;
 
 use super::context::{filter_fields, relative, url};
@@ -70,7 +70,7 @@ pub async fn show(
 
 /// Lists the endpoints of the tenant `name`, for the top of a search's results. It shows nothing if
 /// no tenant has that name.
-pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Markup {
+pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Html {
     let found = match name {
         Some(name) => {
             endpoints::list_by_state(&*admin.store, (Some(name), None), None, PAGE_SIZE).await.ok()
@@ -86,7 +86,7 @@ pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Markup {
 }
 
 /// Shows one endpoint. Its URL is deliberately not a link, since a customer chose it.
-fn row(endpoint: &Endpoint) -> Markup {
+fn row(endpoint: &Endpoint) -> Html {
     html! {
         li {
             div {

@@ -5,7 +5,7 @@
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::{minute, now_ms, parse_moment};
 use outboxd_core::CopyTopic;
 
@@ -89,7 +89,7 @@ fn topic_title(topic: &str) -> String {
 }
 
 /// Shows the failures with one cause, and the actions for them.
-fn row(group: &Group, terms: &Terms) -> Markup {
+fn row(group: &Group, terms: &Terms) -> Html {
     let terms = terms.with("cause", &[&group.cause]);
     // Links to a page for this cause's messages, optionally only for those in `state`.
     let link_in_state =

@@ -9,8 +9,8 @@ use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::middleware::Next;
-use axum::response::{Html, IntoResponse, Redirect, Response};
-use maud::{DOCTYPE, Markup, html};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{DOCTYPE, Html, html};
 
 use super::context::{Context, filter_fields, relative, url};
 use super::filters::trimmed_url;
@@ -38,13 +38,13 @@ pub type PageResult = Result<Page, ErrorPage>;
 #[derive(Clone)]
 pub struct Page {
     title: &'static str,
-    body: Markup,
+    body: Html,
     status: StatusCode,
     is_live: bool,
 }
 
 impl Page {
-    pub fn new(title: &'static str, body: Markup) -> Page {
+    pub fn new(title: &'static str, body: Html) -> Page {
         Page { title, body, status: StatusCode::OK, is_live: false }
     }
 
@@ -125,10 +125,7 @@ pub async fn render_in_frame(
             }
             (notice)
         };
-        (
-            response.status(),
-            Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string()),
-        )
+        (response.status(), document(&relay, outbox_scope.as_ref(), access, notice, page))
             .into_response()
     };
     context.scope(respond).await
@@ -138,9 +135,9 @@ fn document(
     relay: &RelayInfo,
     scope: Option<&OutboxScope>,
     access: Access,
-    notice: Markup,
+    notice: Html,
     page: Page,
-) -> Markup {
+) -> Html {
     let outbox = scope.and_then(|scope| scope.name.as_deref());
     let database_and_table = match scope {
         Some(scope) => scope.outbox.as_ref().map(|outbox| (&outbox.database, &outbox.table)),

@@ -3,7 +3,7 @@
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ pub async fn show(
     Ok(Page::new("Keys", body).live())
 }
 
-pub fn filter_form(query: &KeysQuery) -> Markup {
+pub fn filter_form(query: &KeysQuery) -> Html {
     html! {
         form.filter.panel method="get" action=(relative("/keys")) {
             (filter_fields())
@@ -97,7 +97,7 @@ pub fn filter_form(query: &KeysQuery) -> Markup {
 }
 
 /// Shows one key. If the key is the ID of an endpoint, `tenant` is the endpoint's tenant.
-fn row(key: &KeySummary, tenant: Option<&String>, back: &str, shown_at: &Markup) -> Markup {
+fn row(key: &KeySummary, tenant: Option<&String>, back: &str, shown_at: &Html) -> Html {
     let is_blocked = key.state == KeyState::Blocked.as_str();
     let chosen = ChosenKey::of(key);
     html! {

@@ -11,7 +11,7 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use outboxd_core::{MessageId, binary};
 use outboxd_store::{EndpointState, MessageSummary};
@@ -131,8 +131,8 @@ fn actions(
     summary: &MessageSummary,
     recipients: Option<&Recipients>,
     disabled_endpoint: Option<&str>,
-    shown_at: &Markup,
-) -> Markup {
+    shown_at: &Html,
+) -> Html {
     let is_event = recipients.is_some();
     let disabled_recipient = if is_event { disabled_endpoint } else { None };
     let has_failing_recipients = recipients.is_some_and(|recipients| recipients.failing > 0);
@@ -179,7 +179,7 @@ fn facts(
     event_type: Option<&str>,
     copy_info: Option<&CopyInfo>,
     is_event: bool,
-) -> Markup {
+) -> Html {
     let message = &story.message;
     let summary = &story.message.summary;
     let key = copy_info.map_or(&summary.key, |info| &info.key);
@@ -218,7 +218,7 @@ fn facts(
     }
 }
 
-fn header_list(headers: &[(&String, &serde_json::Value)]) -> Markup {
+fn header_list(headers: &[(&String, &serde_json::Value)]) -> Html {
     html! {
         dl.facts {
             @for (name, value) in headers {
@@ -229,7 +229,7 @@ fn header_list(headers: &[(&String, &serde_json::Value)]) -> Markup {
     }
 }
 
-fn content(story: &Story) -> Markup {
+fn content(story: &Story) -> Html {
     let message = &story.message;
     let json = |name: &str, json: &str| {
         html! { pre tabindex="0" role="region" aria-label=(name) { (text(&pretty_json(json, JSON_BYTES_MAX), JSON_BYTES_MAX)) } }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::{MessageId, Reason, Routing, State as MessageState};
 
 use super::context::{filter_fields, post_form, relative, url};
@@ -63,7 +63,7 @@ impl MessageSearch {
     }
 
     /// Links to the discarded messages, if they are hidden.
-    pub fn discarded_link(&self) -> Markup {
+    pub fn discarded_link(&self) -> Html {
         // The link removes `failed` and `cause`, and searches for the reason instead.
         let discarded =
             self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
@@ -155,7 +155,7 @@ fn can_apply(action: Action, filter: &Filter) -> bool {
 }
 
 /// Shows the links to the pages that act on all matches.
-fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
+fn actions_on_all(terms: &Terms, filter: &Filter) -> Html {
     html! {
         div.actions role="group" aria-label="Actions on all matches" {
             @if can_apply(Action::Redrive, filter) { a.button href=(url(link_with("/try", terms, &[]))) { "Try a plugin…" } }
@@ -176,7 +176,7 @@ fn actions_on_all(terms: &Terms, filter: &Filter) -> Markup {
 }
 
 /// Shows the buttons for the rows that the operator selects.
-fn actions_on_selected(filter: &Filter) -> Markup {
+fn actions_on_selected(filter: &Filter) -> Html {
     html! {
         div.bar role="group" aria-label="Actions on the selected messages" {
             (select_all())
@@ -197,7 +197,7 @@ pub fn heading<'a>(
     events: impl ExactSizeIterator<Item = &'a Event>,
     after: Option<MessageId>,
     next: Option<MessageId>,
-) -> Markup {
+) -> Html {
     let rows = events.len();
     let has_recipients = events.into_iter().any(|event| event.recipients.is_some());
     let noun = if after.is_some() { "older message" } else { "message" };
@@ -216,7 +216,7 @@ pub fn filter_form<'a>(
     terms: &Terms,
     typed: &Input,
     topics: impl Iterator<Item = &'a String>,
-) -> Markup {
+) -> Html {
     // A filter without a value gets one empty field.
     let values = |name: &str| {
         let given = terms.values(name);
@@ -281,7 +281,7 @@ pub fn filter_form<'a>(
 }
 
 /// In a list of several outboxes, a row names its `outbox` and can't be selected.
-pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
+pub fn row(event: &Event, outbox: Option<&str>) -> Html {
     let Event { summary: message, event_type, recipients, copy, captured, payload_start } = event;
     html! {
         li {

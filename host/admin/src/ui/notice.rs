@@ -1,7 +1,7 @@
 //! The notice at the top of a page that reports the result of an action. A form's handler passes
 //! the result in the URL that it redirects to.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::context::url;
@@ -87,7 +87,7 @@ enum DoneAction {
 }
 
 impl Notice {
-    pub fn render(self) -> Markup {
+    pub fn render(self) -> Html {
         let is_redrive = matches!(self.done, Some(DoneAction::Redrive));
         let stoppable = self.submission.as_deref().filter(|_| is_redrive);
         html! {

@@ -1,6 +1,6 @@
 //! The overview's list of *orphans*: fan-out copies that no plugin handles.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_core::CopyTopic;
 use outboxd_plugin::PluginInfo;
 
@@ -10,7 +10,7 @@ use crate::operations::copies::confirmed;
 use crate::operations::format::sentence;
 use crate::operations::orphans::{Orphans, find};
 
-pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
+pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Html {
     let broken = plugins.iter().filter(|plugin| plugin.error.is_some());
     let broken: Vec<String> = broken.map(|plugin| plugin.name.clone()).collect();
     let is_loading = |copies: CopyTopic| {

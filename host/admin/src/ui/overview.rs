@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_store::Period;
 
@@ -88,7 +88,7 @@ pub async fn show(
     Ok(Page::new("Overview", body).live())
 }
 
-fn most_common_failures(activity: &Activity, period: Period) -> Markup {
+fn most_common_failures(activity: &Activity, period: Period) -> Html {
     // Only the counts of failed attempts are grouped, since loading failed messages needs a query.
     let failed_messages = &[];
     let mut failures = causes::group(activity, failed_messages);

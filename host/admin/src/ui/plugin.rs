@@ -2,7 +2,7 @@
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::plugins::{PluginConcurrency, PluginStatus};
 use outboxd_base::times::span;
 use outboxd_core::concurrency::Restraint;
@@ -82,7 +82,7 @@ pub async fn show(
 }
 
 /// Says which version of the plugin gets this relay's messages.
-fn delivering_version(plugin: &PluginInfo) -> Markup {
+fn delivering_version(plugin: &PluginInfo) -> Html {
     let version = |digest: &str| html! { code { (text(&short_digest(digest), 100)) } };
     let live = plugin.digest.as_deref().filter(|_| plugin.is_live());
     html! {
@@ -95,7 +95,7 @@ fn delivering_version(plugin: &PluginInfo) -> Markup {
     }
 }
 
-fn versions(plugin: &PluginInfo) -> Markup {
+fn versions(plugin: &PluginInfo) -> Html {
     let version =
         |digest: &str| html! { code title=(digest) { (text(&short_digest(digest), 100)) } };
     let calls = |calls, faults| format!("{}, {}", counted(calls, "call"), counted(faults, "fault"));
@@ -111,7 +111,7 @@ fn versions(plugin: &PluginInfo) -> Markup {
     }
 }
 
-fn access(plugin: &PluginInfo, has_endpoints: bool) -> Markup {
+fn access(plugin: &PluginInfo, has_endpoints: bool) -> Html {
     let grants = [
         ("hosts", &plugin.hosts),
         ("networks", &plugin.private_networks),
@@ -131,7 +131,7 @@ fn access(plugin: &PluginInfo, has_endpoints: bool) -> Markup {
     }
 }
 
-fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
+fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Html {
     let current_limit =
         status.and_then(|status| describe_concurrency(status.concurrency.as_ref()?));
     html! {

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_core::{CopyTopic, Routing};
 use outboxd_plugin::PluginInfo;
@@ -70,7 +70,7 @@ impl Table<'_> {
 
     /// Shows the plugins, and then `others`, the topics without a plugin. Both keep their order
     /// unless `sort` names a column.
-    pub fn render_plugins(&self, mut groups: Vec<PluginGroup<'_>>, others: Vec<Topic>) -> Markup {
+    pub fn render_plugins(&self, mut groups: Vec<PluginGroup<'_>>, others: Vec<Topic>) -> Html {
         match self.sort {
             Some("topic") => groups.sort_by_key(|group| group.plugin.name.as_str()),
             Some(column) => {
@@ -88,7 +88,7 @@ impl Table<'_> {
     pub fn render_topics(
         &self,
         PluginGroup { plugin, topics, is_paused }: PluginGroup<'_>,
-    ) -> Markup {
+    ) -> Html {
         self.with_header(
             html! { tbody { @for topic in &self.visible_topics(topics) { (self.topic_row(topic, Some((plugin, is_paused)), RowKind::Standalone)) } } },
         )
@@ -100,7 +100,7 @@ impl Table<'_> {
     }
 
     /// Wraps the rows in the table.
-    fn with_header(&self, bodies: Markup) -> Markup {
+    fn with_header(&self, bodies: Html) -> Html {
         html! {
             table.topics aria-labelledby="plugins" {
                 thead { tr {
@@ -114,7 +114,7 @@ impl Table<'_> {
 
     /// Shows a column's heading. A click sorts by the column, and a second click removes the
     /// sorting.
-    fn heading(&self, column: &str, name: &str) -> Markup {
+    fn heading(&self, column: &str, name: &str) -> Html {
         let is_sorted = self.sort == Some(column);
         let direction = if column == "topic" { "ascending" } else { "descending" };
         let sort_after_click = if is_sorted { None } else { Some(column) };
@@ -187,7 +187,7 @@ impl Table<'_> {
             .unwrap_or_default()
     }
 
-    fn plugin_rows(&self, PluginGroup { plugin, is_paused, topics }: PluginGroup<'_>) -> Markup {
+    fn plugin_rows(&self, PluginGroup { plugin, is_paused, topics }: PluginGroup<'_>) -> Html {
         let cells = self.cells("plugin", &plugin.name, &topics);
         let error = plugin.error.clone().or_else(|| topics.iter().find_map(last_error).cloned());
         let scheduled = topics.iter().map(|topic| topic.stats.scheduled).sum();
@@ -216,12 +216,7 @@ impl Table<'_> {
     }
 
     /// Shows one topic. `plugin` is its plugin, and whether that is paused.
-    fn topic_row(
-        &self,
-        topic: &Topic,
-        plugin: Option<(&PluginInfo, bool)>,
-        kind: RowKind,
-    ) -> Markup {
+    fn topic_row(&self, topic: &Topic, plugin: Option<(&PluginInfo, bool)>, kind: RowKind) -> Html {
         let is_standalone = matches!(kind, RowKind::Standalone);
         let is_plugin_paused = plugin.is_some_and(|(_, is_paused)| is_paused);
         let plugin = plugin.map(|(plugin, _)| plugin);
@@ -260,7 +255,7 @@ impl Table<'_> {
 
     /// Shows the numeric cells of a row. Each links to a page that is filtered by the row's topic
     /// or plugin. `kind` is `topic` or `plugin`, and `row_name` is its name.
-    fn cells(&self, kind: &str, row_name: &str, topics: &[Topic]) -> Markup {
+    fn cells(&self, kind: &str, row_name: &str, topics: &[Topic]) -> Html {
         let page_link = |path: &str, parameter: &str, value: &str| {
             link(path, &[(kind, Some(row_name)), (parameter, Some(value))])
         };
@@ -297,12 +292,12 @@ fn last_error(topic: &Topic) -> Option<&String> {
     if has_undelivered { topic.stats.last_error.as_ref() } else { None }
 }
 
-fn parked_notice() -> Markup {
+fn parked_notice() -> Html {
     html! { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
 }
 
 /// Shows the button that pauses or resumes a topic or a plugin. `kind` is `topic` or `plugin`.
-pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Markup {
+pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Html {
     let (action, word) = if is_paused { ("resume", "Resume") } else { ("pause", "Pause") };
     let content = html! {
         (hidden(kind, name))
@@ -313,7 +308,7 @@ pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Mark
 }
 
 /// `kind` is `topic` or `plugin`.
-fn scheduled_link(kind: &str, name: &str, count: u64) -> Markup {
+fn scheduled_link(kind: &str, name: &str, count: u64) -> Html {
     let page = link("/messages", &[(kind, Some(name)), ("scheduled", Some("true"))]);
     html! { @if count > 0 { p { a href=(url(page)) { (number(count)) " scheduled for later" } } } }
 }

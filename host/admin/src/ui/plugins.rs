@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::plugins::{Bottleneck, PluginStatus};
 use outboxd_plugin::PluginInfo;
 use tokio::time::timeout;
@@ -33,7 +33,7 @@ pub async fn paused_names(admin: &Admin) -> BTreeSet<String> {
 }
 
 /// Names the shared limit that a plugin's messages wait for, as the end of a sentence.
-pub fn shared_limit(status: &PluginStatus) -> Option<Markup> {
+pub fn shared_limit(status: &PluginStatus) -> Option<Html> {
     let Some(Bottleneck::Shared { name, problem }) = &status.waits_for else { return None };
     Some(html! {
         "shared limit " code { (text(name, 100)) }
@@ -46,11 +46,11 @@ pub fn path(name: &str) -> String {
 }
 
 /// Links to a plugin's page, and marks whatever is unusual about it.
-pub fn title(plugin: &PluginInfo, is_paused: bool, outbox: Option<&str>) -> Markup {
+pub fn title(plugin: &PluginInfo, is_paused: bool, outbox: Option<&str>) -> Html {
     html! { a.title href=(url(link(&path(&plugin.name), &[("outbox", outbox)]))) { (text(&plugin.name, 100)) } (tags(plugin, is_paused)) }
 }
 
-pub fn tags(plugin: &PluginInfo, is_paused: bool) -> Markup {
+pub fn tags(plugin: &PluginInfo, is_paused: bool) -> Html {
     // The API calls a rejected plugin "bad".
     let state = if plugin.state == "bad" { "rejected" } else { plugin.state };
     html! {
@@ -60,12 +60,12 @@ pub fn tags(plugin: &PluginInfo, is_paused: bool) -> Markup {
     }
 }
 
-pub fn empty_notice() -> Markup {
+pub fn empty_notice() -> Html {
     html! { p.empty { "No plugin is loaded, so nothing is delivered. Put a component (NAME.wasm) or a source file (NAME.ts) into the plugins folder." } }
 }
 
 /// Lists the plugins of a relay with several outboxes. Their pages are shown for `outbox`.
-pub fn list(plugins: &[PluginInfo], outbox: Option<&str>) -> Markup {
+pub fn list(plugins: &[PluginInfo], outbox: Option<&str>) -> Html {
     html! {
         @if plugins.is_empty() { (empty_notice()) }
         ul.rows { @for plugin in plugins {

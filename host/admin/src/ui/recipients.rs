@@ -1,7 +1,7 @@
 //! The recipients on an event's page: the subscribers and endpoints that got a copy, each with its
 //! latest attempts.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::MessageSummary;
 
 use super::attempts::attempt;
@@ -20,7 +20,7 @@ const RECIPIENTS_WITH_ATTEMPTS_MAX: usize = 20;
 /// The most attempts that are shown for one recipient.
 const ATTEMPTS_MAX: usize = 3;
 
-pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Markup, RequestError> {
+pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Html, RequestError> {
     let mut rows = Vec::new();
     for recipient in &recipients.copies {
         let attempts = if rows.len() < RECIPIENTS_WITH_ATTEMPTS_MAX {
@@ -41,7 +41,7 @@ pub async fn list(admin: &Admin, recipients: &Recipients) -> Result<Markup, Requ
     })
 }
 
-fn row(Recipient { summary: copy, info }: &Recipient, attempts: Markup) -> Markup {
+fn row(Recipient { summary: copy, info }: &Recipient, attempts: Html) -> Html {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", copy.id))) {
@@ -54,7 +54,7 @@ fn row(Recipient { summary: copy, info }: &Recipient, attempts: Markup) -> Marku
 }
 
 /// Shows a copy's latest attempts. They are collapsed if it was delivered.
-async fn latest_attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, RequestError> {
+async fn latest_attempts(admin: &Admin, copy: &MessageSummary) -> Result<Html, RequestError> {
     let id = parse_id(&copy.id)?;
     let Some(message) = admin.store.show(id).await?.filter(|message| !message.history.is_empty())
     else {

@@ -3,7 +3,7 @@
 //! Its *parents* are the *event*, which is the original that fan-out copied it from, and the
 //! *cause*, whose handler published it. Its *children* are its own copies and follow-ups.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::MessageSummary;
 
 use super::context::url;
@@ -14,7 +14,7 @@ use crate::operations::format::{fate, short_id};
 use crate::operations::message_context::{Children, Story};
 
 /// Shows the event and the cause of the message that `story` describes.
-pub fn parents(story: &Story) -> Markup {
+pub fn parents(story: &Story) -> Html {
     html! {
         @for (title, parent, is_event) in [("Event", &story.original, true), ("Caused by", &story.cause, false)] {
             @if let Some(parent) = parent {
@@ -30,7 +30,7 @@ pub fn parents(story: &Story) -> Markup {
     }
 }
 
-pub fn children(children: &Children) -> Markup {
+pub fn children(children: &Children) -> Html {
     html! {
         @for (title, messages) in [("Copies", &children.copies), ("Follow-ups", &children.follow_ups)] {
             @if !messages.is_empty() {
@@ -47,7 +47,7 @@ pub fn children(children: &Children) -> Markup {
 /// Shows one message, and its *fate*: how it ended or what it waits for.
 ///
 /// An event's state `delivered` only means that its copies were made, so it is shown as `routed`.
-fn row(message: &MessageSummary, is_event: bool) -> Markup {
+fn row(message: &MessageSummary, is_event: bool) -> Html {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", message.id))) { (name(&message.topic, None, &message.id)) }
@@ -60,12 +60,12 @@ fn row(message: &MessageSummary, is_event: bool) -> Markup {
 }
 
 /// Names a message by its topic, its recipient if it is a copy, and the end of its ID.
-pub fn name(topic: &str, copy: Option<&CopyInfo>, id: &str) -> Markup {
+pub fn name(topic: &str, copy: Option<&CopyInfo>, id: &str) -> Html {
     html! { (text(topic, 200)) @if let Some(copy) = copy { span.to { " to " } (text(copy.recipient(), 255)) } " " code { (short_id(id)) } }
 }
 
 /// Shows how many of an event's recipients have received it.
-pub fn progress(recipients: &Recipients) -> Markup {
+pub fn progress(recipients: &Recipients) -> Html {
     let is_done = recipients.delivered > 0 && recipients.delivered == recipients.total();
     let has_dead = recipients.dead > 0;
     let is_retrying = !has_dead && recipients.failing > 0;

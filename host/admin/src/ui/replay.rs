@@ -8,7 +8,7 @@
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 
 use super::confirm::{RATES, in_doubt_caveat};
@@ -155,7 +155,7 @@ pub async fn show(
 
 /// Shows the form that changes the recipient and the time range, and then previews the replay
 /// again.
-fn options_form(admin: &Admin, fields: &Fields, input: &Input) -> Markup {
+fn options_form(admin: &Admin, fields: &Fields, input: &Input) -> Html {
     let plugins = admin.handlers.routing();
     let terms = fields.terms();
     let subscribers: Vec<&str> = plugins

@@ -1,6 +1,6 @@
 //! The schedules on the overview.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::OutboxError;
 
 use super::context::url;
@@ -8,7 +8,7 @@ use super::layout::{link, text, timestamp};
 use crate::schedules::ScheduleStatus;
 
 /// Shows nothing if no plugin has a schedule.
-pub fn section(schedules: &Result<Vec<ScheduleStatus>, OutboxError>) -> Markup {
+pub fn section(schedules: &Result<Vec<ScheduleStatus>, OutboxError>) -> Html {
     let has_no_schedules = schedules.as_ref().is_ok_and(Vec::is_empty);
     html! {
         div #live-schedules {
@@ -25,7 +25,7 @@ pub fn section(schedules: &Result<Vec<ScheduleStatus>, OutboxError>) -> Markup {
     }
 }
 
-fn card(schedule: &ScheduleStatus) -> Markup {
+fn card(schedule: &ScheduleStatus) -> Html {
     let runs =
         link("/messages", &[("topic", Some(&schedule.topic)), ("key", Some(&schedule.name))]);
     html! {

@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use maud::Markup;
+use maud::Html;
 use outboxd_core::MessageId;
 use outboxd_store::{Extent, OutboxAdmin, OutboxError};
 
@@ -23,7 +23,7 @@ pub const DEAD_FIELD: &str = "shown_dead";
 pub const TICKED: &str = "ticked";
 
 /// Returns the hidden field for [`retain_unchanged`]. Call it before you read the messages.
-pub async fn time_field(store: &dyn OutboxAdmin) -> Result<Markup, OutboxError> {
+pub async fn time_field(store: &dyn OutboxAdmin) -> Result<Html, OutboxError> {
     Ok(hidden(TIME_FIELD, &store.now_ms().await?.to_string()))
 }
 

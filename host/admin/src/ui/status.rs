@@ -1,7 +1,7 @@
 //! The panel at the top of the overview: whether the relay is healthy, and if not, each problem
 //! with a link to its details.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::context::url;
 use super::layout::text;
@@ -13,7 +13,7 @@ const PROBLEMS_MAX: usize = 50;
 /// them too.
 const TOPIC_PROBLEMS_MAX: usize = 8;
 
-pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
+pub fn panel(problems: &[RelayProblem], hint: Html) -> Html {
     let mut problems = merge_pauses(problems);
     problems.sort_by_key(|problem| problem.severity);
     let (of_topics, others): (Vec<_>, Vec<_>) =

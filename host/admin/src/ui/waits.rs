@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::plugins::Route;
 use outboxd_base::times::span;
 use outboxd_core::{KeyPauseCause, MessageId, Order, State};
@@ -23,7 +23,7 @@ pub async fn section(
     admin: &Admin,
     id: MessageId,
     message: &MessageDetail,
-) -> Result<Markup, OutboxError> {
+) -> Result<Html, OutboxError> {
     let summary = &message.summary;
     if !matches!(summary.state.as_str(), "pending" | "held") {
         return Ok(html! {});
@@ -67,7 +67,7 @@ pub async fn section(
 }
 
 /// Explains why a message is not due yet.
-fn delay_reason(message: &MessageDetail) -> Markup {
+fn delay_reason(message: &MessageDetail) -> Html {
     let summary = &message.summary;
     let next_attempt = message.history.len();
     let due = timestamp(summary.available_at_ms);
@@ -100,7 +100,7 @@ async fn key_reasons(
     message: &MessageDetail,
     key: &str,
     route: Option<&Route>,
-) -> Result<Vec<Markup>, OutboxError> {
+) -> Result<Vec<Html>, OutboxError> {
     let topic = &message.summary.topic;
     let is_held = message.summary.state == "held";
     let wait = admin.store.key_wait(topic, key).await?;
@@ -128,7 +128,7 @@ async fn key_reasons(
     Ok(reasons)
 }
 
-pub fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Markup {
+pub fn pause_reason(topic: &str, cause: &str, remaining: Duration) -> Html {
     let explanations = [
         (KeyPauseCause::Failures, "its circuit breaker is open"),
         (KeyPauseCause::RetryAfter, "its target sent Retry-After"),

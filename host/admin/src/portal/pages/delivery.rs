@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::{Site, post_form};
 use super::parts::{breadcrumb, code_block, delivery_tag, notice, result, time};
@@ -60,7 +60,7 @@ pub async fn show(
     Ok(site.page("Delivery", StatusCode::OK, content))
 }
 
-fn attempt(attempt: &Attempt, is_open: bool) -> Markup {
+fn attempt(attempt: &Attempt, is_open: bool) -> Html {
     let headers = attempt.request_headers.iter().map(|(name, value)| format!("{name}: {value}"));
     let head = Vec::from_iter(attempt.request.clone().into_iter().chain(headers)).join("\n");
     let is_success = matches!(attempt.http_status, Some(200..300));

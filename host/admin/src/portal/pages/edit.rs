@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::filter_rows::{self, COMPARISONS, ROWS_MAX, Row};
 use super::frame::{Site, post_form};
@@ -142,7 +142,7 @@ fn event_type_boxes(
     endpoint: Option<&Endpoint>,
     typed: Option<&Fields>,
     input: &Input,
-) -> Markup {
+) -> Html {
     let stored = endpoint.map_or(&[][..], |it| &it.event_types);
     let chosen = typed.map_or_else(|| stored.to_vec(), |it| it.get_all("event_types"));
     // The application may have given the endpoint a pattern, which the customer can keep.
@@ -172,7 +172,7 @@ fn filter_inputs(
     endpoint: Option<&Endpoint>,
     typed: Option<&Fields>,
     input: &Input,
-) -> Markup {
+) -> Html {
     let stored = filter_rows::of_filter(endpoint.map_or("", |it| it.filter.get()));
     let mut rows = typed.map_or_else(|| stored.clone(), filter_rows::of_form);
     rows.push(Row::default());
@@ -200,7 +200,7 @@ fn filter_inputs(
     }
 }
 
-fn format_choice(catalog: &Catalog, stored: &str, input: &Input) -> Markup {
+fn format_choice(catalog: &Catalog, stored: &str, input: &Input) -> Html {
     let mut names = BTreeSet::from_iter(catalog.formats.iter().map(String::as_str));
     names.extend((!stored.is_empty()).then_some(stored));
     html! {
@@ -217,7 +217,7 @@ fn format_choice(catalog: &Catalog, stored: &str, input: &Input) -> Markup {
     }
 }
 
-fn header_inputs(stored: &[String], typed: Option<&Fields>, input: &Input) -> Markup {
+fn header_inputs(stored: &[String], typed: Option<&Fields>, input: &Input) -> Html {
     let removed = typed.map(|it| it.get_all("remove_header")).unwrap_or_default();
     let mut rows = typed.map(header_rows).unwrap_or_default();
     rows.push(Default::default());

@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_store::Deliveries;
 
 use super::filter_rows;
@@ -73,7 +73,7 @@ pub async fn show(
 }
 
 /// Says why the endpoint is failing or disabled, and what to do.
-fn health(site: &Site, tenant: &Tenant, endpoint: &Endpoint, failure: Option<Delivery>) -> Markup {
+fn health(site: &Site, tenant: &Tenant, endpoint: &Endpoint, failure: Option<Delivery>) -> Html {
     let url = |rest: &str| site.endpoint_url(&endpoint.id, rest);
     let last_failure = html! {
         @if let Some(failure) = &failure {
@@ -110,7 +110,7 @@ fn health(site: &Site, tenant: &Tenant, endpoint: &Endpoint, failure: Option<Del
     }
 }
 
-fn settings(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Markup {
+fn settings(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Html {
     let conditions = filter_rows::of_filter(endpoint.filter.get());
     html! {
         dl.facts {
@@ -128,7 +128,7 @@ fn settings(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Markup {
     }
 }
 
-fn test_form(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Markup {
+fn test_form(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Html {
     let mut names = Vec::from_iter(tenant.offer().routing.catalog.0.keys());
     names.sort_by_key(|name| !endpoint.event_types.contains(name));
     let content = html! {
@@ -139,7 +139,7 @@ fn test_form(site: &Site, tenant: &Tenant, endpoint: &Endpoint) -> Markup {
 }
 
 /// `url` is that of the endpoint's page.
-fn deliveries(url: &str, page: &DeliveryPage, which: Deliveries, is_later_page: bool) -> Markup {
+fn deliveries(url: &str, page: &DeliveryPage, which: Deliveries, is_later_page: bool) -> Html {
     let failed = (which == Deliveries::Failed).then_some("true");
     let page_link = |after: Option<&str>| link(url, &[("failed", failed), ("after", after)]);
     html! {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -27,7 +27,7 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn describe(&self) -> Markup {
+    pub fn describe(&self) -> Html {
         let label = COMPARISONS.iter().find(|(name, _)| *name == self.comparison);
         html! { code { (text(field_label(&self.field), 255)) } " " (label.map_or("", |it| it.1)) " " b { (text(&self.value, 1000)) } }
     }

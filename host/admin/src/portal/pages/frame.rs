@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use axum::response::{IntoResponse, Response};
+use maud::{DOCTYPE, Html, html};
 
 use crate::form::nonce_field;
 use crate::operations::format::sentence;
@@ -42,11 +42,11 @@ impl Site {
     }
 
     /// Renders a form for an endpoint, which returns to the endpoint's page.
-    pub fn endpoint_form(&self, id: &str, action: &str, content: Markup) -> Markup {
+    pub fn endpoint_form(&self, id: &str, action: &str, content: Html) -> Html {
         post_form(&self.endpoint_url(id, action), &self.endpoint_url(id, ""), content)
     }
 
-    pub fn page(&self, name: &str, status: StatusCode, content: Markup) -> Response {
+    pub fn page(&self, name: &str, status: StatusCode, content: Html) -> Response {
         let product = format!("{} Webhooks", self.title);
         let page = html! {
             (DOCTYPE)
@@ -77,12 +77,12 @@ impl Site {
                 }
             }
         };
-        (status, Html(page.into_string())).into_response()
+        (status, page).into_response()
     }
 }
 
 /// `back` is the page that follows the form's success.
-pub fn post_form(action: &str, back: &str, content: Markup) -> Markup {
+pub fn post_form(action: &str, back: &str, content: Html) -> Html {
     html! { form method="post" action=(action) { (nonce_field()) (hidden("back", back)) (content) } }
 }
 
@@ -118,7 +118,7 @@ pub fn failure_page(portal: &Portal, path: &str, failure: &Failure) -> Response 
     site.page(heading, failure.status, content)
 }
 
-fn way_back(portal: &Portal) -> Markup {
+fn way_back(portal: &Portal) -> Html {
     html! {
         p { "Open the webhook settings again from your account." }
         @if let Some(back) = &portal.options.return_url { a #new-link .button.primary href=(back.url) { "Continue" } }

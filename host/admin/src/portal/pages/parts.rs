@@ -1,7 +1,7 @@
 //! Small components that several pages use.
 
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::moment;
 
 use crate::operations::format::{counted, pretty_json, sentence};
@@ -14,20 +14,20 @@ const BODY_BYTES_MAX: usize = 128 << 10;
 const VERSION_FIELD: &str = "shown_version";
 
 /// Shows a time in UTC, which the script converts to the reader's.
-pub fn time(ms: i64) -> Markup {
+pub fn time(ms: i64) -> Html {
     let moment = moment(ms);
     html! { time datetime=(moment) { (moment.replace('T', " ").replace('Z', " UTC")) } }
 }
 
-pub fn code_block(label: &str, content: &str) -> Markup {
+pub fn code_block(label: &str, content: &str) -> Html {
     html! { pre tabindex="0" role="group" aria-label=(label) { (text(&pretty_json(&content.replace("\r\n", "\n"), BODY_BYTES_MAX), BODY_BYTES_MAX)) } }
 }
 
-pub fn breadcrumb(href: &str, label: &str) -> Markup {
+pub fn breadcrumb(href: &str, label: &str) -> Html {
     html! { a.back href=(href) { (text(label, 200)) } }
 }
 
-pub fn endpoint_tag(endpoint: &Endpoint) -> Markup {
+pub fn endpoint_tag(endpoint: &Endpoint) -> Html {
     match endpoint.status {
         EndpointStatus::Active => html! { span.tag.good { "Active" } },
         EndpointStatus::Failing => html! { span.tag.bad { "Failing" } },
@@ -35,7 +35,7 @@ pub fn endpoint_tag(endpoint: &Endpoint) -> Markup {
     }
 }
 
-pub fn delivery_tag(delivery: &Delivery) -> Markup {
+pub fn delivery_tag(delivery: &Delivery) -> Html {
     match delivery.status {
         DeliveryStatus::Pending => html! { span.tag { "Pending" } },
         DeliveryStatus::Retrying => html! { span.tag.warn { "Retrying" } },
@@ -45,7 +45,7 @@ pub fn delivery_tag(delivery: &Delivery) -> Markup {
     }
 }
 
-pub fn event_types(endpoint: &Endpoint) -> Markup {
+pub fn event_types(endpoint: &Endpoint) -> Html {
     html! { span.chips { @for name in &endpoint.event_types { code { (text(if name == "*" { "All events" } else { name }, 255)) } " " } } }
 }
 
@@ -66,7 +66,7 @@ pub fn result(http_status: Option<i64>, response: Option<&str>) -> String {
 }
 
 /// Returns the hidden field for [`is_as_shown`].
-pub fn version_field(endpoint: &Endpoint) -> Markup {
+pub fn version_field(endpoint: &Endpoint) -> Html {
     hidden(VERSION_FIELD, &endpoint.updated_at_ms.to_string())
 }
 
@@ -76,7 +76,7 @@ pub fn is_as_shown(endpoint: &Endpoint, fields: &Fields) -> bool {
 }
 
 /// Says what a form has done. The query only selects a text, so a link can't put words on a page.
-pub fn notice(query: &Fields) -> Markup {
+pub fn notice(query: &Fields) -> Html {
     let resent = query.get("resent").and_then(|number| number.parse::<u32>().ok());
     let (is_done, message) = match (query.get("done"), resent) {
         (Some("update"), _) => (true, "Your changes are saved.".into()),

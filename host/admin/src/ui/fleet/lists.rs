@@ -11,7 +11,7 @@ use axum::Extension;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query};
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
 
@@ -39,7 +39,7 @@ const ROWS_MAX: usize = 100;
 const NAMES_MAX: usize = 10;
 
 /// Lists the outboxes that are missing from the page, each with its error.
-fn unavailable_notice(across: &Across<Admin>) -> Markup {
+fn unavailable_notice(across: &Across<Admin>) -> Html {
     html! {
         @if !across.unavailable.is_empty() {
             div.caveat {
@@ -51,7 +51,7 @@ fn unavailable_notice(across: &Across<Admin>) -> Markup {
 }
 
 /// Shows the outboxes with the highest counts, each as a link to its own page at `path`.
-fn outbox_links(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Markup {
+fn outbox_links(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Html {
     counts.sort_by_key(|(_, count)| Reverse(*count));
     html! {
         @for (name, count) in counts.iter().take(NAMES_MAX) {
@@ -171,7 +171,7 @@ pub async fn failures(
 }
 
 /// Shows the failures with one cause, and links to the outboxes that have them.
-fn failure_row(group: &Group, terms: &Terms) -> Markup {
+fn failure_row(group: &Group, terms: &Terms) -> Html {
     let terms = terms.with("cause", &[&group.cause]);
     html! {
         li.group {
@@ -212,7 +212,7 @@ pub async fn keys(
     Ok(Page::new("Keys", body))
 }
 
-fn key_row(Named { outbox, item: key }: &Named<KeySummary>) -> Markup {
+fn key_row(Named { outbox, item: key }: &Named<KeySummary>) -> Html {
     html! {
         li { div {
             a.tag href=(url(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))]))) { (text(outbox, 200)) }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use maud::{Markup, html};
+use maud::{Html, html};
 use outboxd_base::times::span;
 use outboxd_store::Period;
 
@@ -135,7 +135,7 @@ fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
     groups.map(merge).collect()
 }
 
-fn table(outboxes: &[OutboxStatus]) -> Markup {
+fn table(outboxes: &[OutboxStatus]) -> Html {
     html! {
         table.topics aria-labelledby="outboxes" {
             thead { tr { @for name in ["Outbox", "Waiting", "Dead", "Stuck topics", "Longest wait"] { th scope="col" { (name) } } } }
@@ -144,7 +144,7 @@ fn table(outboxes: &[OutboxStatus]) -> Markup {
     }
 }
 
-fn row(outbox: &OutboxStatus) -> Markup {
+fn row(outbox: &OutboxStatus) -> Html {
     let page_link = |path: &str, state: Option<&str>| {
         link(path, &[("outbox", Some(&outbox.name)), ("state", state)])
     };

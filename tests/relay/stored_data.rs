@@ -14,7 +14,7 @@ use outboxd_test_support::postgres::{TestPostgres, block_on};
 use outboxd_test_support::receiver::{Received, Receiver};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::{guests, repository, sql, wait_for};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
 
 /// Makes a test of each dump. The number is the schema of the release that wrote its rows.
@@ -39,6 +39,7 @@ dumps! { sqlite,
     schema_5: 5,
     schema_7: 7,
     schema_8: 8,
+    schema_9: 9,
 }
 dumps! { postgres,
     #[ignore = "needs PostgreSQL"] schema_4: 4,
@@ -46,12 +47,14 @@ dumps! { postgres,
     #[ignore = "needs PostgreSQL"] schema_5: 5,
     #[ignore = "needs PostgreSQL"] schema_7: 7,
     #[ignore = "needs PostgreSQL"] schema_8: 8,
+    #[ignore = "needs PostgreSQL"] schema_9: 9,
 }
 dumps! { mysql,
     #[ignore = "needs MariaDB"] schema_5: 5,
     #[ignore = "needs MariaDB"] schema_5_migrated_to_8: 5,
     #[ignore = "needs MariaDB"] schema_7: 7,
     #[ignore = "needs MariaDB"] schema_8: 8,
+    #[ignore = "needs MariaDB"] schema_9: 9,
 }
 
 /// The first schema that has the messages, the path that receives them, and their names.
@@ -70,10 +73,11 @@ const WAITING: &Deliveries = &[
     (7, "/orders", "binary replacement"),
     (7, "/acme", "webhook-waiting webhook-retrying"),
     (7, "/initech", "webhook-in-flight"),
+    (9, "/ledger", "run-5 run-6 run-7 run-8 run-9"),
 ];
 
-/// What waits for an operator. Cancelled, replaced, discarded and expired messages are in neither
-/// list.
+/// What waits for an operator. Cancelled, replaced, discarded, filtered and expired messages are in
+/// neither list.
 const STOPPED: &Deliveries = &[
     (4, "/orders", "dead delayed paused"),
     (4, "/ledger", "blocked-1 blocked-2 blocked-3 blocked-4"),
@@ -86,6 +90,13 @@ const STOPPED: &Deliveries = &[
 /// Stands for the receiver's address in the manifests and the dumps.
 const ORIGIN: &str = "receiver.invalid";
 const NEW_VERSION: &str = r#"{"name": "new-version"}"#;
+/// The signing secret of each endpoint's path, which the dumps have only in sealed form since 9.
+const SECRETS: [(&str, &str); 3] = [
+    ("/acme", "whsec_YWNtZS1leGFtcGxlLXNlY3JldC0wMDAy"),
+    ("/globex", "whsec_Z2xvYmV4LWV4YW1wbGUtc2VjcmV0LTAx"),
+    ("/initech", "whsec_aW5pdGVjaC1leGFtcGxlLXNlY3JldC0x"),
+];
+const ENDPOINT_KEY: &str = "YW4tZXhhbXBsZS1rZXktZm9yLXN0b3JlZC1kYXRhLTk=";
 
 const MESSAGE_COLUMNS: &str = "id topic key payload headers dedup_key state attempts lapses reason \
     last_error history created_at available_at expires_at delivered_at dead_at";
@@ -153,6 +164,11 @@ impl Outbox {
         if schema >= 8 {
             stage.replace_setting("[relay]", "environment = 'production'\n[relay]");
         }
+        if schema >= 9 {
+            fs::write(stage.path().join("endpoints.key"), ENDPOINT_KEY).unwrap();
+            let keys = "endpoint_keys = [{ file = 'endpoints.key' }]\n[relay]";
+            stage.replace_setting("[relay]", keys);
+        }
         for since in 4..=schema {
             let manifests = fs::read_dir(folder.join(format!("plugins/since-{since}")));
             for manifest in manifests.into_iter().flatten().map(Result::unwrap) {
@@ -164,7 +180,7 @@ impl Outbox {
             fs::copy(guests::guest("verbs"), stage.plugins().join("verbs.wasm")).unwrap();
         }
 
-        let rows_since = |first_schema, table, columns: &[&'static str]| {
+        let rows_since = |first_schema, table, columns| {
             if schema < first_schema {
                 return Vec::new();
             }
@@ -174,9 +190,9 @@ impl Outbox {
         };
         let messages = if database == "mysql" { "outbox_readable" } else { "outbox" };
         Outbox {
-            messages: rows_since(4, messages, &[MESSAGE_COLUMNS]),
-            changes: rows_since(5, "outbox_interventions", &[CHANGE_COLUMNS]),
-            endpoints: rows_since(7, "outbox_endpoints", &[ENDPOINT_COLUMNS, "secret"]),
+            messages: rows_since(4, messages, MESSAGE_COLUMNS),
+            changes: rows_since(5, "outbox_interventions", CHANGE_COLUMNS),
+            endpoints: rows_since(7, "outbox_endpoints", ENDPOINT_COLUMNS),
             stage,
             receiver,
             schema,
@@ -250,6 +266,14 @@ impl Outbox {
         if self.schema >= 8 {
             let stamp = self.stage.outboxd(&["environment", "show"]).ok();
             assert!(stamp.contains("production"), "{stamp}");
+        }
+        if self.schema >= 9 {
+            let endpoint = &self.json(&["endpoints", "list", "--tenant", "initech"])[0];
+            assert_eq!(
+                endpoint["config"]["filter"],
+                json!({ "payload.name": "webhook-in-flight" })
+            );
+            assert_eq!(endpoint["config"]["format"], "payload");
         }
     }
 
@@ -342,12 +366,12 @@ impl Outbox {
             }
             let is_original = matches!(path, "/orders" | "/ledger" | "/quotas" | "/payments")
                 && !matches!(name.as_str(), "binary" | "new-version" | "checkpoint");
-            let endpoint = self.endpoints.iter().find(|row| row["tenant"] == path[1..]);
+            let endpoint = SECRETS.iter().find(|(endpoint_path, _)| *endpoint_path == path);
             if is_original || endpoint.is_some() {
                 assert_eq!(request.id(), self.original(&name)["id"], "{path} {name}");
             }
-            if let Some(endpoint) = endpoint {
-                assert_eq!(request.verify(&endpoint["secret"]), Ok(()), "{path} {name}");
+            if let Some((_, secret)) = endpoint {
+                assert_eq!(request.verify(secret), Ok(()), "{path} {name}");
                 assert_eq!(request.header("x-plan"), (path == "/acme").then_some("gold"));
             }
         }
@@ -424,9 +448,9 @@ fn assert_shows<'a>(shown: &Value, row: &Row, columns: impl Iterator<Item = &'a 
     }
 }
 
-/// Reads a table without the binary. Each of `columns` has names that are separated by spaces.
-fn rows(database: &str, table: &str, columns: &[&'static str]) -> Vec<Row> {
-    let columns: Vec<_> = columns.iter().flat_map(|names| names.split(' ')).collect();
+/// Reads a table without the binary. The names in `columns` are separated by spaces.
+fn rows(database: &str, table: &str, columns: &'static str) -> Vec<Row> {
+    let columns: Vec<_> = columns.split(' ').collect();
     let dialect = database.split(':').next().unwrap();
     let as_string = |column: &&str| match (dialect, is_time(column)) {
         ("mysql", true) => {

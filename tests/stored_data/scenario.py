@@ -24,6 +24,7 @@ SECRETS = {
     "globex": "whsec_Z2xvYmV4LWV4YW1wbGUtc2VjcmV0LTAx",
     "initech": "whsec_aW5pdGVjaC1leGFtcGxlLXNlY3JldC0x",
 }
+ENDPOINT_KEY = "YW4tZXhhbXBsZS1rZXktZm9yLXN0b3JlZC1kYXRhLTk="
 
 # The status for a path and a message's name. Other requests succeed, except those that HANG.
 FAILURES = {
@@ -47,6 +48,7 @@ HANG = {
     ("/orders", "cancelled-in-flight"),
     ("/initech", "webhook-in-flight"),
     ("/payments", "in-doubt"),
+    ("/ledger", "run-5"),
 }
 
 # A retry waits for longer than the rest of the scenario takes.
@@ -60,6 +62,9 @@ CONFIGURATION_SINCE_8 = """
 defaults = "0.7"
 environment = "production"
 limits.bank = { rate = "100/s", concurrency = 4 }
+"""
+CONFIGURATION_SINCE_9 = """
+endpoint_keys = [{ file = "endpoints.key" }]
 """
 
 
@@ -135,14 +140,21 @@ class Scenario:
             self.outboxd("messages", "discard", self.id_of("discarded"))
             self.outboxd("pause", "reports")
             self.start_calls_that_hang()
+            if self.schema >= 9:
+                self.start_a_run()
         self.publish_without_a_relay()
 
     def create_project(self) -> None:
         plugins = self.folder / "plugins"
         plugins.mkdir(parents=True)
-        configuration = f'database = "{self.database.url}"{CONFIGURATION}{CONFIGURATION_SINCE_8 if self.schema >= 8 else ""}'
+        configuration = f'database = "{self.database.url}"{CONFIGURATION}'
+        if self.schema >= 8:
+            configuration += CONFIGURATION_SINCE_8
+        if self.schema >= 9:
+            configuration += CONFIGURATION_SINCE_9
+            (self.folder / "endpoints.key").write_text(ENDPOINT_KEY)
         (self.folder / "outboxd.toml").write_text(configuration)
-        for manifest in Path(__file__).parent.glob(f"plugins/since-[4-{self.schema}]/*.toml"):
+        for manifest in sorted(Path(__file__).parent.glob(f"plugins/since-[4-{self.schema}]/*.toml")):
             text = manifest.read_text().replace(ORIGIN, self.receiver.address)
             if self.schema == 4:
                 text = text.replace('component = "builtin:webhook"\n', "")
@@ -164,6 +176,9 @@ class Scenario:
             self.endpoints[tenant] = json.loads(added)["id"]
         self.outboxd("endpoints", "rotate", self.endpoints["acme"], "--secret-file=acme-rotated")
         self.outboxd("endpoints", "disable", self.endpoints["globex"], "--reason=unpaid")
+        if self.schema >= 9:
+            choices = ['--filter={"payload.name": "webhook-in-flight"}', "--format=payload"]
+            self.outboxd("endpoints", "update", self.endpoints["initech"], *choices)
 
     def finish_and_fail_messages(self) -> None:
         self.publish("orders", "delivered", dedup_key="order-1")
@@ -206,6 +221,12 @@ class Scenario:
         wait_for("the calls", lambda: all(self.receiver.has(*call) for call in calls))
         wait_for("the other results", lambda: self.count("state = 'processing'") == len(calls))
 
+    def start_a_run(self) -> None:
+        in_flight = self.count("state = 'processing'")
+        self.publish("ledger", *(f"run-{position}" for position in range(1, 10)), key="run")
+        wait_for("the run", lambda: self.receiver.has("/ledger", "run-5"))
+        assert self.count("state = 'processing'") > in_flight + 1, "no message was claimed behind the call"
+
     def publish_without_a_relay(self) -> None:
         self.publish("orders", "waiting", key="customer-7", headers={"region": "Zürich"}, expires_ms=CENTURY_MS)
         self.publish("orders", "delayed", delay_ms=CENTURY_MS)
@@ -223,6 +244,8 @@ class Scenario:
             for name in ("replaced", "replacement"):
                 self.transaction(self.database.replace("orders", "cart-1", payload(name)))
             self.transaction(self.database.replace("reports", "report-1", payload("replaced-after-the-upgrade")))
+        if self.schema >= 9:
+            self.publish("invoices", "webhook-filtered", headers={"tenant": "initech"})
 
     def publish(self, topic: str, *names: str, **options: Any) -> None:
         self.transaction(*(self.database.publish(Message(topic, payload(name), **options)) for name in names))

@@ -91,7 +91,8 @@ fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers
 
 #[test]
 fn an_idle_relay_reports_another_environments_outbox_and_changes_nothing_until_it_is_adopted() {
-    let stage = Stage::any();
+    // On PostgreSQL, `environment adopt` sees the connected relay and refuses.
+    let stage = Stage::sqlite();
     write(&stage, "orders.toml", &built_in("print", ""));
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
     let admin = relay.admin();

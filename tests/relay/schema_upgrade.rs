@@ -132,6 +132,17 @@ fn migrate_upgrades_nothing_that_the_new_relay_would_refuse() {
 }
 
 #[test]
+fn migrate_upgrades_with_an_empty_plugin_folder() {
+    let stage = Stage::sqlite();
+    set_version(&stage, 8);
+    assert_eq!(stage.plugins().read_dir().unwrap().count(), 0);
+
+    stage.outboxd(&["migrate"]).ok();
+
+    assert_eq!(version(&stage), 9);
+}
+
+#[test]
 fn migrate_says_that_it_has_replaced_routines() {
     let stage = Stage::sqlite();
     sql::execute(

@@ -111,8 +111,10 @@ type Row = BTreeMap<&'static str, String>;
 fn opens_and_delivers_whole(database: &str, dump: &str, schema: u32) {
     let outbox = Outbox::restore(database, dump, schema);
 
-    outbox.stage.outboxd(&["migrate"]).ok();
+    let said = outbox.stage.outboxd(&["migrate"]).ok();
 
+    // Before schema 7, PostgreSQL lacks an index that is built as a repair.
+    assert!(schema < 7 || !said.contains("repaired"), "an intact outbox was repaired: {said}");
     outbox.assert_doctor_finds_no_fault();
     outbox.assert_messages_read_back();
     outbox.assert_other_tables_read_back();

@@ -56,7 +56,7 @@ impl<'a> Upgrades<'a> {
         let errors = self.plugin_errors.get_or_try_init(|| self.check_plugins()).await?;
         if let Some(first) = errors.first() {
             bail!(
-                "nothing was changed, since the new relay would reject {first}; fix all that \"outboxd plugin check {}\" lists",
+                "nothing was changed, since the new relay would not load every plugin: {first}; fix all that \"outboxd plugin check {}\" lists",
                 self.config.plugins.display()
             );
         }
@@ -76,10 +76,14 @@ impl<'a> Upgrades<'a> {
         }
     }
 
-    /// A job that only migrates may have no plugin folder.
+    /// A job that only migrates may have no plugin folder, or an empty one.
     async fn check_plugins(&self) -> anyhow::Result<Vec<String>> {
         let dir = &self.config.plugins;
-        if dir.is_dir() { check_folder::errors(self.global, dir).await } else { Ok(Vec::new()) }
+        let is_empty = dir.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+        if is_empty || !dir.is_dir() {
+            return Ok(Vec::new());
+        }
+        check_folder::errors(self.global, dir).await
     }
 
     pub fn note_upgrade(&self) {

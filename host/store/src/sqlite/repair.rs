@@ -31,6 +31,12 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
         objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // Primary keys need no check, since SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
+    // Schema 9 brought this column of a repeatable table, so an older outbox is intact without it.
+    for object in &mut objects {
+        if object.table == "{endpoint_call}" && object.name == "config" {
+            object.version = 9;
+        }
+    }
     objects
 });
 

@@ -405,7 +405,8 @@ fn doctor_reports_missing_and_unused_indexes_and_disabled_autovacuum() {
 fn doctor_warns_when_dead_rows_pile_up() {
     let stage = Stage::postgres();
 
-    execute(&stage.database, "alter table outbox set (autovacuum_vacuum_threshold = 1000000000)");
+    let never = "autovacuum_vacuum_threshold = 1000000000, autovacuum_vacuum_insert_threshold = -1";
+    execute(&stage.database, &format!("alter table outbox set ({never})"));
     execute(
         &stage.database,
         "insert into outbox (topic, payload) select 'a', '{}' from generate_series(1, 60000);

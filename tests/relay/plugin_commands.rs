@@ -30,6 +30,7 @@ fn build_with(stage: &Stage, programs: &[(&str, &str)]) -> String {
         .arg("orders/build")
         .current_dir(stage.path())
         .env("PATH", &bin)
+        .env_remove("OUTBOXD")
         .output();
     let build = build.unwrap();
     assert!(!build.status.success());

@@ -90,7 +90,7 @@ fn random_filter(dice: &mut fastrand::Rng) -> Map<String, Value> {
     let field = |dice: &mut fastrand::Rng| {
         let condition = match dice.u8(..5) {
             0 => json!({ "min": random_number(dice) }),
-            1 => json!({ "min": -0.5, "max": random_number(dice) }),
+            1 => json!({ "min": -0.5, "max": NUMBERS[dice.usize(1..NUMBERS.len())] }),
             2 => random_scalar(dice),
             _ => Value::from_iter((0..4).map(|_| random_scalar(dice))),
         };

@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
+use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 
 /// The largest accepted body, in bytes.
@@ -25,6 +26,9 @@ pub struct Receiver {
     address: SocketAddr,
     shared: Arc<Shared>,
     runtime: Option<Runtime>,
+    /// Keeps the port while the receiver is stopped, without listening. Otherwise another test's
+    /// receiver could get it, and accept this one's requests.
+    placeholder: Option<TcpSocket>,
 }
 
 /// One request as it arrived.
@@ -65,7 +69,8 @@ impl Receiver {
             otherwise: Mutex::new(Box::new(|_| Answer::status(200))),
         };
         let address = listener.local_addr().expect("a bound listener has an address");
-        let mut receiver = Receiver { address, shared: Arc::new(shared), runtime: None };
+        let mut receiver =
+            Receiver { address, shared: Arc::new(shared), runtime: None, placeholder: None };
         receiver.serve(listener);
         receiver
     }
@@ -128,6 +133,16 @@ impl Receiver {
     /// Closes the port and every connection, as a killed process would. Requests in progress get no
     /// response.
     pub fn stop(&mut self) {
+        self.close();
+        self.placeholder.get_or_insert_with(|| {
+            let socket = TcpSocket::new_v4().expect("a socket");
+            socket.set_reuseaddr(true).expect("closed connections don't keep the port");
+            socket.bind(self.address).expect("the receiver's port is still free");
+            socket
+        });
+    }
+
+    fn close(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // A thread has to do it: a runtime must not be shut down from within another one.
             let closer =
@@ -138,7 +153,8 @@ impl Receiver {
 
     /// Listens again on the same port.
     pub fn restart(&mut self) {
-        self.stop();
+        self.close();
+        self.placeholder = None;
         let listener = TcpListener::bind(self.address).expect("the receiver's port is still free");
         self.serve(listener);
     }

@@ -123,7 +123,17 @@ impl Stage {
         stalls::watch(stage.path(), &stage.faults);
         let migrated = stage.command(stage.path()).arg("migrate").status().expect("outboxd starts");
         assert!(migrated.success(), "outboxd migrate fails");
+        stage.compile_the_engine();
         stage
+    }
+
+    /// Caches the JavaScript engine, since relays are killed sooner than they can compile it.
+    fn compile_the_engine(&self) {
+        let folder = TempDir::new().expect("a temporary folder");
+        fs::write(folder.path().join("idle.js"), "export function handle() {}").expect("written");
+        let mut check = self.command(folder.path());
+        let checked = check.args(["plugin", "check", "."]).output().expect("outboxd starts");
+        assert!(checked.status.success(), "{checked:?}");
     }
 
     pub fn database(&self) -> &str {

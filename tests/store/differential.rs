@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use outboxd_core::failure::Pick;
 use outboxd_core::{
@@ -40,6 +40,7 @@ struct Run {
     messages: Vec<MessageId>,
     leases: Vec<Claimed>,
     orders: [Order; TOPICS.len()],
+    last_ticks_ms: [Option<i64>; KEYS.len()],
 }
 
 /// A lease, with the order of the lane that it was claimed for.
@@ -57,7 +58,13 @@ fn minutes(minutes: u32) -> Duration {
 
 impl Run {
     fn new(store: TestStore) -> Self {
-        Run { store, messages: Vec::new(), leases: Vec::new(), orders: ORDERS }
+        Run {
+            store,
+            messages: Vec::new(),
+            leases: Vec::new(),
+            orders: ORDERS,
+            last_ticks_ms: [None; _],
+        }
     }
 
     async fn begin(&mut self) {
@@ -65,6 +72,7 @@ impl Run {
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
+        self.last_ticks_ms.fill(None);
     }
 
     /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the
@@ -307,7 +315,7 @@ impl Run {
                 while admin.unorder(TOPICS[*topic], 3).await.expect("unorder") > 0 {}
                 String::new()
             }
-            Operation::Tick { topic, key, at_ms, registers } => {
+            Operation::Tick { topic, key, before_last_ms, registers } => {
                 let topic = TOPICS[*topic].to_owned();
                 let schedule = KEYS[*key].to_owned();
                 if *registers {
@@ -319,9 +327,19 @@ impl Run {
                     payload: "{}".into(),
                     ..Default::default()
                 };
-                let tick =
-                    outboxd_store::Tick { schedule, at_ms: *at_ms, message, expires_at_ms: None };
-                format!("{:?}", admin.publish_tick("", &tick).await.expect("tick"))
+                // A tick's ID starts with its time, so a new one gets its own millisecond.
+                tokio::time::sleep(Duration::from_millis(2)).await;
+                let at_ms = match (self.last_ticks_ms[*key], before_last_ms) {
+                    (Some(last), Some(before)) => last - before,
+                    _ => UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64,
+                };
+                let tick = outboxd_store::Tick { schedule, at_ms, message, expires_at_ms: None };
+                let is_published = admin.publish_tick("", &tick).await.expect("tick");
+                if is_published {
+                    self.last_ticks_ms[*key] = Some(at_ms);
+                }
+                tokio::time::sleep(Duration::from_millis(2)).await;
+                is_published.to_string()
             }
             Operation::Inspect { state, topic, limit } => {
                 self.inspect(*state, *topic, *limit).await

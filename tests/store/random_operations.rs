@@ -105,7 +105,8 @@ pub enum Operation {
     Tick {
         topic: usize,
         key: usize,
-        at_ms: i64,
+        /// How long before the schedule's last tick it is. `None` is a new tick.
+        before_last_ms: Option<i64>,
         registers: bool,
     },
     Inspect {
@@ -175,8 +176,8 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         1 => (topic.clone(), key).prop_map(|(topic, key)| Operation::ResumeKey { topic, key }),
         1 => (topic.clone(), 0..TOPICS.len()).prop_map(|(topic, order)| Operation::Reorder { topic, order }),
         1 => topic.clone().prop_map(|topic| Operation::Unorder { topic }),
-        2 => (topic.clone(), 0..KEYS.len(), 0i64..4, prop::bool::weighted(0.8))
-            .prop_map(|(topic, key, at_ms, registers)| Operation::Tick { topic, key, at_ms, registers }),
+        2 => (topic.clone(), 0..KEYS.len(), prop::option::of(0i64..2), prop::bool::weighted(0.8))
+            .prop_map(|(topic, key, before_last_ms, registers)| Operation::Tick { topic, key, before_last_ms, registers }),
         2 => (prop::option::of(prop::sample::select(State::ALL.to_vec())), prop::option::of(topic), 1u32..9)
             .prop_map(|(state, topic, limit)| Operation::Inspect { state, topic, limit }),
     ]

@@ -28,6 +28,20 @@ fn a_last_write_that_a_retry_could_clear_fails_the_attempt_unless_it_is_optional
 }
 
 #[test]
+fn a_status_that_a_built_handler_has_read_is_its_decision_too() {
+    let source = Source::new();
+    source.target.answer(|_| Answer::status(422));
+    source.write(READS_THE_STATUS);
+    let plugins = source.stage.plugins();
+    std::fs::rename(plugins.join("orders.js"), source.stage.path().join("orders.js")).unwrap();
+    source.stage.outboxd(&["plugin", "build", "orders.js", "-o", "plugins/orders.wasm"]).ok();
+
+    source.stage.outboxd(&["plugin", "invoke", "plugins/orders.wasm", "--payload", "{}"]).ok();
+
+    assert_eq!(source.paths(), ["/"]);
+}
+
+#[test]
 fn a_message_arrives_although_its_handler_ignores_a_failure_and_its_follow_up_is_published_once() {
     let source = Source::new();
     source.manifest(&format!("publish = ['next']\n{OPT_OUT}"));

@@ -9,6 +9,7 @@ use crate::manifest::Profile;
 use crate::runtime::bindings::HostSide;
 use crate::runtime::bindings::outboxd::plugin::messages;
 use crate::runtime::call_state::CallState;
+use crate::runtime::guest_code::CODE_IMPORT;
 
 // This interface has only types.
 impl messages::Host for CallState {}
@@ -28,7 +29,7 @@ pub(crate) fn linker(engine: &Engine, profile: Profile) -> wasmtime::Result<Link
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     store::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
     HostSide::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
-    let mut code = linker.instance("outboxd:script/code@1.0.0")?;
+    let mut code = linker.instance(CODE_IMPORT)?;
     code.func_wrap("get", |store: StoreContextMut<'_, CallState>, (): ()| {
         Ok((store.data().script.clone(),))
     })?;

@@ -59,7 +59,9 @@ const FIELD_BYTES_MAX: usize = 64 << 10;
 /// The settings, grants and limits that all calls of a plugin version share.
 pub(crate) struct CallSetup {
     pub(crate) plugin: Arc<str>,
-    /// The code that an interpreter runs. Empty for other components.
+    /// Whether the component is one for JavaScript or Python.
+    pub(crate) is_interpreter: bool,
+    /// The code that an interpreter runs. Empty for other components, and for a snapshot.
     pub(crate) script: Arc<[u8]>,
     /// Set once the version gets no more messages.
     pub(crate) is_replaced: Arc<AtomicBool>,

@@ -17,7 +17,7 @@ fn failed_last_write(call: &Call, setup: &CallSetup) -> Option<String> {
         return None;
     }
     // The SDKs of the interpreters report a status that the handler hasn't read.
-    let check = if setup.script.is_empty() { StatusCheck::Any } else { StatusCheck::Transient };
+    let check = if setup.is_interpreter { StatusCheck::Transient } else { StatusCheck::Any };
     let failure = call.egress.last_write_failure(check)?;
     Some(format!(
         "the handler returned after {failure}: retry, or cancel to give up; if that write is optional, set warnings.unhandled_failure = false in the manifest"

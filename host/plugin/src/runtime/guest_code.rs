@@ -58,6 +58,8 @@ const BATCH_ENTRY_BYTES: usize = 1 << 10;
 
 /// The export that marks the JavaScript engine, which is the component that runs source files.
 pub(super) const ENGINE_EXPORT: &str = "outboxd:script/engine@1.0.0";
+/// The import that marks an interpreter, even if its snapshot already contains the plugin's code.
+pub(crate) const CODE_IMPORT: &str = "outboxd:script/code@1.0.0";
 const ENGINE_MEMORY_BYTES_MIN: u64 = 3 << 20;
 
 impl GuestCode {
@@ -87,8 +89,11 @@ impl GuestCode {
             })?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
         let secret_names = manifest.grants.secrets.keys().cloned().collect();
+        let is_interpreter =
+            component.component_type().get_import(component.engine(), CODE_IMPORT).is_some();
         let setup = CallSetup {
             plugin: name.into(),
+            is_interpreter,
             script: script.into(),
             is_replaced: Arc::default(),
             delivery_memory: MemoryUser::new(name),

@@ -105,7 +105,7 @@ def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> N
     (WORK / "plan").write_bytes(pickle.dumps(plan, PICKLE_PROTOCOL))
     report = WORK / "error"
     report.unlink(missing_ok=True)
-    command = [tool, *(development_world() if is_dev else ["-d", WIT, "-w", "plugin-batch"])]
+    command = [tool, *interpreter_world()]
     # The order gives the folders the paths that `outboxd_runtime.plan` names.
     command += [
         "componentize",
@@ -131,14 +131,17 @@ def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> N
     warn_of_native_code((WORK / "native").read_text(encoding="utf-8").split())
 
 
-def development_world() -> list[str]:
-    """Adds the import that reads the custom section to the contract. Returns the arguments that select the result."""
+def interpreter_world() -> list[str]:
+    """Adds an import to the contract, and returns the arguments that select the result.
+
+    A development build reads its code through that import. It also tells the relay that the SDK reports unread statuses.
+    """
     wit = WORK / "wit"
     shutil.rmtree(wit, ignore_errors=True)
     shutil.copytree(WIT, wit)
     shutil.copy(Path(__file__).with_name("code.wit"), wit / "deps")
-    (wit / "development.wit").write_text("world development { include plugin-batch; import outboxd:script/code@1.0.0; }")
-    return ["-d", str(wit), "-w", "development"]
+    (wit / "interpreter.wit").write_text("world interpreter { include plugin-batch; import outboxd:script/code@1.0.0; }")
+    return ["-d", str(wit), "-w", "interpreter"]
 
 
 def warn_of_native_code(packages: list[str]) -> None:

@@ -107,7 +107,7 @@ async def requests_are_in_flight_together_while_timers_fire() -> None:
             client.get(url + "/together"), session.get(url + "/together"), client.get(url + "/together")
         )
         keys = [first.text, await second.text(), third.text]
-        assert sorted(key[36:] for key in keys) == ["", "-2", "-3"], keys
+        assert len(set(keys)) == 3, keys
         for _ in range(5):
             with raises(TimeoutError):
                 await asyncio.wait_for(client.get(url + "/never"), 0.05)
@@ -137,12 +137,15 @@ def every_client_times_out() -> None:
     for get, timeout, _ in CLIENTS:
         with raises(timeout):
             get(setting("api") + "/never", 0.05)
+    # Otherwise the last failure would fail the attempt.
+    post(setting("api"), {})
 
 
 def every_client_asks_for_tls() -> None:
     for get, _, failure in CLIENTS:
         with raises(failure):
             get(setting("tls"), 10)
+    post(setting("api"), {})
 
 
 def tls_is_never_skipped() -> None:

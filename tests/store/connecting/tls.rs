@@ -193,7 +193,8 @@ async fn mysql_refuses_every_server_that_mariadb_refuses() {
         let [certificate, key] = ["pem", "key"].map(|kind| file(&format!("{name}.{kind}")));
         TestMySql::start_with(&[&format!("ssl-cert={certificate}"), &format!("ssl-key={key}")])
     });
-    let plain = TestMySql::start_with(&["ssl=0"]);
+    // The first option turns TLS off in MariaDB, and the second in MySQL.
+    let plain = TestMySql::start_with(&["loose-ssl=0", "tls-version="]);
     let authority = file("ca.pem");
 
     for (index, server) in [&good, &stranger, &plain].into_iter().enumerate() {

@@ -151,7 +151,12 @@ impl Run {
                     lapses_max: *lapses_max,
                     pick: Pick::OLDEST,
                 };
-                let claimed = outbox.claim(&lanes, terms).await.expect("claim");
+                let mut claimed = outbox.claim(&lanes, terms).await.expect("claim");
+                // The stores differ in when they tidy up a key, which costs a relay one more claim.
+                if claimed.claims.is_empty() && claimed.more {
+                    self.claim_empty_topic().await;
+                    claimed = outbox.claim(&lanes, terms).await.expect("claim");
+                }
                 self.claim_empty_topic().await;
                 let follower_of = |id| {
                     claimed.followers.iter().find_map(|(first, rest)| {
@@ -187,9 +192,7 @@ impl Run {
                         claim.message.payload,
                     ));
                 }
-                // `more` is only a hint. PostgreSQL also sets it when it removes the row of a key
-                // whose last message was discarded.
-                format!("{described:?}")
+                format!("{described:?} {}", claimed.more)
             }
             Operation::Renew { leases, lease } => {
                 let held: Vec<_> = self.held(leases).into_iter().map(|lease| lease.held).collect();

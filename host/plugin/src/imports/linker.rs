@@ -9,7 +9,9 @@ use crate::manifest::Profile;
 use crate::runtime::bindings::HostSide;
 use crate::runtime::bindings::outboxd::plugin::messages;
 use crate::runtime::call_state::CallState;
-use crate::runtime::guest_code::CODE_IMPORT;
+
+/// The import that marks an interpreter, even if its snapshot already contains the plugin's code.
+pub(crate) const CODE_IMPORT: &str = "outboxd:script/code@1.0.0";
 
 // This interface has only types.
 impl messages::Host for CallState {}

@@ -20,6 +20,7 @@ use super::idle::IdleInstances;
 use super::reuse::Reuse;
 use super::sandbox::Sandbox;
 use crate::compile::{check_world, error_chain, memory_at_start};
+use crate::imports::linker::CODE_IMPORT;
 use crate::imports::outbox::PublishGrant;
 use crate::imports::secrets::GrantedSecrets;
 use crate::limits::{Limits, MEMORIES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
@@ -58,8 +59,6 @@ const BATCH_ENTRY_BYTES: usize = 1 << 10;
 
 /// The export that marks the JavaScript engine, which is the component that runs source files.
 pub(super) const ENGINE_EXPORT: &str = "outboxd:script/engine@1.0.0";
-/// The import that marks an interpreter, even if its snapshot already contains the plugin's code.
-pub(crate) const CODE_IMPORT: &str = "outboxd:script/code@1.0.0";
 const ENGINE_MEMORY_BYTES_MIN: u64 = 3 << 20;
 
 impl GuestCode {

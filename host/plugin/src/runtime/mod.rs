@@ -17,7 +17,7 @@ pub(crate) mod cpu;
 pub(crate) mod engine;
 pub(crate) mod exception;
 mod false_success;
-pub(crate) mod guest_code;
+mod guest_code;
 pub(crate) mod host_call;
 pub(crate) mod idle;
 pub(crate) mod instance;

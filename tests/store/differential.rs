@@ -5,7 +5,7 @@
 //! after each operation, so that no order depends on a millisecond.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use outboxd_core::failure::Pick;
@@ -15,7 +15,7 @@ use outboxd_core::{
 };
 use outboxd_fakes::Shortcuts as _;
 use outboxd_fakes::Unaudited as _;
-use outboxd_store::{ClaimTerms, KeyFilter, KeySummary, MessageFilter, Selection};
+use outboxd_store::{ClaimTerms, KeyFilter, KeySummary, MessageFilter, MessageSummary, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
@@ -373,7 +373,14 @@ impl Run {
             .iter()
             .map(|message| self.number(MessageId(message.id.parse().expect("an id"))))
             .collect();
-        let keys = self.keys().await;
+        // MySQL adds the row of each key that a claim reads, in order to lock it. The row of a free
+        // key says nothing, unless messages are held for it.
+        let held = self.held_messages().await;
+        let mut keys = self.keys().await;
+        keys.retain(|key| {
+            let holds = held.iter().any(|one| is_of_key(one, key));
+            holds || key.head.is_some() || &*key.state != "ready"
+        });
         let mut keys: Vec<_> = keys
             .into_iter()
             .map(|key| {
@@ -439,13 +446,13 @@ impl Run {
     /// The held messages whose key is missing: nothing would ever release them.
     async fn held_without_a_key(&self) -> Vec<String> {
         let keys = self.keys().await;
-        let keys: BTreeSet<_> = keys.into_iter().map(|key| (key.topic, Some(key.key))).collect();
+        let held = self.held_messages().await.into_iter();
+        held.filter(|one| !keys.iter().any(|key| is_of_key(one, key))).map(|one| one.id).collect()
+    }
+
+    async fn held_messages(&self) -> Vec<MessageSummary> {
         let filter = MessageFilter { state: Some(State::Held), ..MessageFilter::default() };
-        let held = self.store.admin.list(&filter, None, 1000).await.expect("list");
-        held.into_iter()
-            .filter(|one| !keys.contains(&(one.topic.clone(), one.key.clone())))
-            .map(|one| one.id)
-            .collect()
+        self.store.admin.list(&filter, None, 1000).await.expect("list")
     }
 
     async fn keys(&self) -> Vec<KeySummary> {
@@ -485,6 +492,10 @@ impl Run {
         }
         chosen
     }
+}
+
+fn is_of_key(message: &MessageSummary, key: &KeySummary) -> bool {
+    message.topic == key.topic && message.key.as_ref() == Some(&key.key)
 }
 
 fn settlement(lease: Claimed, transition: Transition) -> Settlement {

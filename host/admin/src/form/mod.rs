@@ -2,7 +2,7 @@
 //! store for submissions.
 //!
 //! - A form contains a [`nonce_field`], and hidden fields that name what its page showed.
-//! - Its route is wrapped in [`once`] and [`run_to_end`].
+//! - Its route is wrapped in [`once()`] and [`run_to_end`].
 //! - Its handler gets the [`Fields`] as an extension, and compares them with the current state. It
 //!   returns an [`Outcome`], which becomes a redirect. For bad input, it returns the form again,
 //!   rendered from an [`Input`].

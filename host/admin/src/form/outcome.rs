@@ -30,7 +30,7 @@ impl Outcome {
     }
 }
 
-/// It travels to [`super::once`] in the extensions of an empty response.
+/// It travels to [`super::once()`] in the extensions of an empty response.
 impl IntoResponse for Outcome {
     fn into_response(self) -> Response {
         Extension(self).into_response()

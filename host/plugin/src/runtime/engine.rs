@@ -25,9 +25,11 @@ const INSTANCES_MAX: usize = 2064;
 /// Room for the instances that check a new version, and those that are being dropped.
 const SPARE_INSTANCES: usize = 16;
 
-/// The most memory that all unused slots together may keep, so that their next instances need no
-/// page faults.
-const RESIDENT_BYTES_MAX: usize = 2 << 30;
+/// The most written memory that a slot keeps, so that its next instance needs no page faults. A
+/// Python call writes over 1 MiB. `pool_trim.rs` frees it when it is unused or calls need it.
+const RESIDENT_BYTES_MAX: usize = 4 << 20;
+/// The same if the kernel can't tell which pages were written, so that all have to be reset.
+const RESET_BYTES_MAX: usize = 512 << 10;
 /// Once this many unused slots are warm, a plugin takes over another plugin's warm slot instead of
 /// a cold one.
 const WARM_SLOTS_MAX: u32 = 256;
@@ -100,8 +102,8 @@ pub(super) fn is_pool_nearly_full(engine: &Engine, calls: usize) -> bool {
 fn pool(calls: usize) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::default();
     let slots = pool_size(calls);
-    let resident_bytes =
-        resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
+    let knows_written_pages = PoolingAllocationConfig::is_pagemap_scan_available();
+    let resident_bytes = if knows_written_pages { RESIDENT_BYTES_MAX } else { RESET_BYTES_MAX };
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))
         .total_memories(slots.saturating_mul(MEMORIES_MAX))
@@ -124,16 +126,11 @@ fn pool(calls: usize) -> PoolingAllocationConfig {
     pool
 }
 
-/// Returns how many bytes of memory a slot keeps resident between instances. If the kernel can't
-/// tell which pages were written, all of them have to be reset for every instance, so it keeps
-/// fewer.
-fn resident_bytes(slots: u32, knows_dirty_pages: bool) -> usize {
-    const MIN: usize = 512 << 10;
-    if knows_dirty_pages { (RESIDENT_BYTES_MAX / slots as usize).clamp(MIN, 4 << 20) } else { MIN }
-}
-
 #[cfg(test)]
 mod tests {
+    use outboxd_test_support::process::resident_pages;
+    use wasmtime::{Instance, Module, Store};
+
     use super::*;
 
     #[test]
@@ -142,9 +139,19 @@ mod tests {
     }
 
     #[test]
-    fn unused_slots_keep_a_bounded_amount_of_memory() {
-        for slots in (1..=10_000).map(pool_size) {
-            assert!(slots as usize * resident_bytes(slots, true) <= RESIDENT_BYTES_MAX, "{slots}");
-        }
+    fn a_slot_of_the_largest_pool_keeps_what_a_python_call_writes() {
+        let engine = guest_engine(Pooling::On, POOLED_CALLS_MAX, &Compiler::InProcess).unwrap();
+        let two_mib = wat::parse_str(r#"(module (memory (export "memory") 32))"#).unwrap();
+        let module = Module::from_binary(&engine, &two_mib).unwrap();
+        let mut store = Store::new(&engine, ());
+        let instance = Instance::new(&mut store, &module, &[]).unwrap();
+        let bytes = instance.get_memory(&mut store, "memory").unwrap().data_mut(&mut store);
+        bytes.fill(1);
+        let last_page = bytes.as_ptr_range().end.addr() - (64 << 10);
+
+        drop(store);
+
+        let is_kept = resident_pages(&[last_page]) == 1;
+        assert_eq!(is_kept, PoolingAllocationConfig::is_pagemap_scan_available());
     }
 }

@@ -78,9 +78,10 @@ for (const database of ['postgres', 'mysql', 'sqlite'] as const) {
     // Like parallel test workers. SQLite's would be processes, since its driver blocks.
     await Promise.all(Array.from({ length: database === 'sqlite' ? 1 : 3 }, () => createOutbox(pool, { table })));
 
-    const catalog = await administer(database, CATALOG[database]);
+    const readCatalog = () => administer(database, `${CATALOG[database]} order by 1`);
+    const catalog = await readCatalog();
     assert.match(migrate(database, table), /is up to date/);
-    assert.deepEqual(await administer(database, CATALOG[database]), catalog);
+    assert.deepEqual(await readCatalog(), catalog);
     assert.deepEqual(outboxd({ database }, ['messages', 'list'], table), []);
   });
 

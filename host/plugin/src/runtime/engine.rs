@@ -133,13 +133,9 @@ mod tests {
 
     use super::*;
 
+    // One test, because the address space has no room for two such pools.
     #[test]
-    fn the_largest_relay_has_room_for_the_largest_guest_in_each_slot() {
-        guest_engine(Pooling::On, POOLED_CALLS_MAX, &Compiler::InProcess).unwrap();
-    }
-
-    #[test]
-    fn a_slot_of_the_largest_pool_keeps_what_a_python_call_writes() {
+    fn the_largest_pool_fits_and_its_slots_keep_what_a_python_call_writes() {
         let engine = guest_engine(Pooling::On, POOLED_CALLS_MAX, &Compiler::InProcess).unwrap();
         let two_mib = wat::parse_str(r#"(module (memory (export "memory") 32))"#).unwrap();
         let module = Module::from_binary(&engine, &two_mib).unwrap();

@@ -49,6 +49,7 @@ impl Load {
         let outbox = stage.postgres(OnDelivered::Delete).await;
         let payload = format!("[{}]", vec![PAYLOAD; self.events].join(","));
         outbox.fill_postgres(self.messages, self.topics, self.keys, &payload).await;
-        relay(&outbox, target, self.messages, &format!("ordered = {}", self.keys.is_some())).await
+        let order = self.keys.map_or("", |_| "ordered = true\norder_per_topic = true");
+        relay(&outbox, target, self.messages, order).await
     }
 }

@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+#[cfg(feature = "otel")]
 use std::time::Duration;
 
 use outboxd_base::plugins::Plugins;

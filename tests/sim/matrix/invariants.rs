@@ -305,8 +305,10 @@ impl History {
         let refusals = good.map(|number| count(number, |status| status == Some(429))).sum::<usize>()
             as f64
             / messages;
-        // The last few may wait for their own backoff, after several refusals.
-        let most = cell.messages * 99 / 100;
+        // The last few may wait for their own backoff, after several refusals. In an ordered topic,
+        // each of them holds back the other messages of its key.
+        let per_key = if cell.shape == Shape::Ordered { cell.messages.div_ceil(100) } else { 1 };
+        let most = cell.messages - cell.messages.div_ceil(100) * per_key;
         let mut accepted = self.requests.iter().filter(|it| it.response.status == Some(200));
         let used = accepted.nth(most - 1).map_or(0.0, |last| most as f64 / quota / last.start);
         // Each relay finds the quota by itself.

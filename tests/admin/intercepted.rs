@@ -138,6 +138,7 @@ forward! {
         whole(id: MessageId) -> Option<MessageDetail>;
         checkpoint(id: MessageId) -> Option<Checkpoint>;
         take_back(ids: &[MessageId]) -> u64;
+        drop_follow_ups(ids: &[MessageId]) -> ();
         keep(intervention: &Intervention) -> ();
         interventions(limit: u32) -> Vec<Intervention>;
         add_tallies(tallies: &[Tally], facts: &[outboxd_store::Fact]) -> ();

@@ -3,10 +3,11 @@
 
 mod bundled_plugins;
 mod engine;
-mod false_successes;
 mod guides;
+mod random_calls;
 mod requests;
 mod sdk_batches;
 mod secrets;
 mod several_requests;
 mod source;
+mod successes;

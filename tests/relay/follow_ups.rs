@@ -5,6 +5,7 @@ mod grants;
 mod guides;
 mod manifest_changes;
 mod plugin_commands;
+mod refused;
 mod subscribers;
 
 use outboxd_test_support::guests;

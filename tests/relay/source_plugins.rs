@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
@@ -275,7 +275,7 @@ fn a_new_source_plugin_passes_its_test_cases_and_replaces_no_file() {
 }
 
 #[test]
-fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_relay() {
+fn a_misused_idempotency_key_is_reported_by_the_test_command() {
     for (sends, warning, fix) in [
         (
             "send({}, uuid())",
@@ -301,20 +301,14 @@ fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_rel
         let replies = vec![json!({}); sends.matches("send").count()];
         let case = json!({ "replies": replies, "expect": { "outcome": "retry" } });
         save(&stage, "orders.tests/pays.json", case.to_string());
-        receiver.answer(|_| Answer::status(200));
         let warning = warning.replace("URL", &receiver.url("/charges"));
 
         let tested = stage.outboxd(&["plugin", "test", "plugins/orders.js"]).ok();
-        stage.publish_lines("orders", &["1".into(), "2".into()]);
-        let relay = stage.relay();
 
         assert!(
             tested.contains(&format!("WARNING pays.json: {warning}")) && tested.contains(fix),
             "{tested}"
         );
-        stage.wait_until_delivered(2);
-        relay.wait_for_log(&warning);
-        assert_eq!(relay.log().matches(&warning).count(), 1);
     }
 }
 

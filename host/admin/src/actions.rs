@@ -75,6 +75,9 @@ pub struct ActionRequest {
     /// Also redrives dead letters whose expiry has passed.
     #[serde(default)]
     pub include_expired: bool,
+    /// Makes a redrive call a handler again that has succeeded, and whose follow-ups were refused.
+    #[serde(default)]
+    pub rerun: bool,
     /// Makes a discard follow an event's ID, key or topic to its subscribers and endpoints, as the
     /// other actions do.
     #[serde(default)]
@@ -235,6 +238,7 @@ impl ActionRequest {
         plan.spacing = spacing(rate)
             .map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
         plan.include_expired |= self.include_expired;
+        plan.rerun = self.rerun;
         Ok(plan)
     }
 

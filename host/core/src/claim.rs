@@ -222,6 +222,12 @@ impl Settlement {
         }
     }
 
+    /// Returns the reason and the error to store with the message.
+    pub fn cause(&self) -> Option<(Reason, &str)> {
+        let partial = || Some((Reason::Partial, self.record.failed_write.as_deref()?));
+        self.transition.cause().or_else(partial)
+    }
+
     /// Returns the follow-ups to publish, which is none unless the message is delivered.
     pub fn published(&self) -> &[FollowUp] {
         if self.transition == Transition::Delivered { &self.follow_ups } else { &[] }
@@ -241,6 +247,8 @@ pub struct AttemptRecord {
     pub digest: Option<Arc<str>>,
     /// Further details, if the attempt has failed.
     pub clues: Option<Box<Clues>>,
+    /// Says which write has failed, if the handler has succeeded anyway.
+    pub failed_write: Option<String>,
 }
 
 impl AttemptRecord {
@@ -253,6 +261,7 @@ impl AttemptRecord {
             response_excerpt: None,
             digest: None,
             clues: None,
+            failed_write: None,
         }
     }
 }

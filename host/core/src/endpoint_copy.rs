@@ -103,7 +103,7 @@ pub fn why_not_sent(reason: Reason) -> &'static str {
         Exhausted | Crashed | Interrupted | Lapsed | Panic => {
             "No response: the sender was interrupted"
         }
-        Retry | Cancelled | Trap | Deadline | Cpu | Memory | Denied | NoEndpoint => {
+        Retry | Cancelled | Trap | Deadline | Cpu | Memory | Denied | NoEndpoint | Partial => {
             "Not sent: the sender could not prepare the request"
         }
     }

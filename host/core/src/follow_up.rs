@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 
 use crate::endpoint_rules::ENDPOINT_HEADER;
 use crate::lineage::{ORIGINAL_HEADER, SERIES_HEADER, STABLE_ID_HEADER, series};
@@ -34,8 +35,18 @@ pub enum FollowUp {
     New(Draft),
 }
 
+/// A handler's success whose follow-ups the database has refused. The message keeps it in the last
+/// entry of its history, and its next attempt only publishes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unpublished {
+    pub follow_ups: Vec<Draft>,
+    pub has_checkpoint: bool,
+    pub failed_write: Option<String>,
+}
+
 /// A message that a handler publishes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Draft {
     pub topic: String,
     pub key: Option<String>,

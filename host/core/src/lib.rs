@@ -35,6 +35,7 @@ mod key_pause;
 mod key_slots;
 mod limits;
 mod lineage;
+pub mod lost_keys;
 pub mod machine;
 mod message;
 mod mounts;
@@ -48,6 +49,7 @@ pub mod retention;
 mod routing;
 pub mod shared_limit;
 mod subscription;
+pub mod success;
 mod table;
 mod text;
 mod topic;
@@ -79,7 +81,7 @@ pub use endpoint_health::{
 };
 pub use event_types::EventTypes;
 pub use failure::{Admission, Health};
-pub use follow_up::{Draft, FollowUp};
+pub use follow_up::{Draft, FollowUp, Unpublished};
 pub use key_pause::{Called, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Target, decide_key_pause};
 pub use key_slots::{Key, KeyMessage, KeyPlan, free_key_slots};
 pub use limits::{

@@ -23,8 +23,8 @@ pub enum Outcome {
         error: String,
         blame: Blame,
     },
-    /// The host dead-letters the message itself: it is exhausted, crashed, too large or expired, or
-    /// its chain of follow-ups is too long.
+    /// The host dead-letters the message itself, for example because it has expired, or because a
+    /// retry could only repeat its writes.
     Refused {
         reason: Reason,
         error: String,
@@ -59,7 +59,7 @@ pub enum Blame {
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $variant:ident = $text:literal,)*) => {
-        /// Why an attempt did not deliver, as determined by the host.
+        /// What went wrong in an attempt, as determined by the host.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Reason {
             $($(#[$doc])* $variant,)*
@@ -121,6 +121,8 @@ reasons! {
     EndpointDisabled = "endpoint-disabled",
     /// The endpoint of a copy has a malformed config, or a format that the manifest doesn't list.
     EndpointInvalid = "endpoint-invalid",
+    /// The message was delivered although one of its handler's writes had failed.
+    Partial = "partial",
 }
 
 impl FromStr for Reason {

@@ -119,9 +119,15 @@ impl CallEgress {
         name: &str,
         mut message: Outgoing,
     ) -> Result<(), BrokerError> {
+        let sent = self.admit_and_send(name, &mut message).await;
+        self.note_sends(name, &[message], std::slice::from_ref(&sent));
+        sent
+    }
+
+    async fn admit_and_send(&self, name: &str, message: &mut Outgoing) -> Result<(), BrokerError> {
         self.charge_broker_request(name)?;
-        self.admit_send(name, &mut message)?;
-        self.send_and_record(name, &message)
+        self.admit_send(name, message)?;
+        self.send_and_record(name, message)
             .await
             .inspect_err(|_| self.release_id(name, &message.id))
     }
@@ -170,11 +176,21 @@ impl CallEgress {
         name: &str,
         mut messages: Vec<Outgoing>,
     ) -> Vec<Result<(), BrokerError>> {
+        let sent = self.admit_and_send_all(name, &mut messages).await;
+        self.note_sends(name, &messages, &sent);
+        sent
+    }
+
+    async fn admit_and_send_all(
+        &self,
+        name: &str,
+        messages: &mut [Outgoing],
+    ) -> Vec<Result<(), BrokerError>> {
         if let Err(error) = self.charge_broker_request(name) {
             return vec![Err(error); messages.len()];
         }
         if self.gateway.policy.batches_have_runs {
-            self.assign_runs(&mut messages);
+            self.assign_runs(messages);
         }
         let mut stopped = StoppedRuns::default();
         let mut results = Vec::from_iter(messages.iter_mut().map(|message| {
@@ -184,7 +200,7 @@ impl CallEgress {
         // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's
         // result.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
-            results.iter_mut().zip(&messages).filter(|(result, _)| result.is_ok()).unzip();
+            results.iter_mut().zip(&*messages).filter(|(result, _)| result.is_ok()).unzip();
         let sent = self.send_admitted(name, &admitted).await;
         for ((admitted_result, message), sent) in
             admitted_results.into_iter().zip(admitted).zip(sent)

@@ -109,6 +109,8 @@ impl CallEgress {
         if admitted.is_ok() {
             // The connection counts as failed until it is open, because the call may end first.
             self.target_status.lock().note_tcp_attempt(TcpAttempt::Failed);
+        } else {
+            self.note_unsent(&record.method, &record.url);
         }
         admitted
     }

@@ -100,6 +100,8 @@ pub struct Plan {
     /// Also redrives dead letters that have expired. It is set if the operator names IDs, or
     /// filters by the reason `expired`.
     pub include_expired: bool,
+    /// Makes a redrive call the handlers of messages that only wait to publish their follow-ups.
+    pub rerun: bool,
     scope: Scope,
     /// The IDs that the operator typed, sorted. These messages are redriven even if they are in
     /// doubt, unlike copies that were only found through their event.
@@ -128,6 +130,7 @@ impl Plan {
             action,
             spacing: Duration::ZERO,
             include_expired: true,
+            rerun: false,
             scope,
             explicit_ids: ids,
             audit_description,
@@ -185,6 +188,7 @@ impl Plan {
             action,
             spacing: Duration::ZERO,
             include_expired,
+            rerun: false,
             scope,
             explicit_ids,
             audit_description: terms.to_string(),
@@ -494,6 +498,7 @@ impl Plan {
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Done, ChangeError> {
         let change = match self.action {
+            Action::Redrive if self.rerun => Change::Rerun { spacing: self.spacing },
             Action::Redrive => Change::Redrive { spacing: self.spacing },
             Action::StopRedrive => Change::StopRedrive,
             Action::RetryNow => Change::RetryNow,

@@ -16,6 +16,10 @@ pub enum Change {
     Redrive {
         spacing: Duration,
     },
+    /// A redrive that drops the follow-ups that a message has kept, and so calls its handler.
+    Rerun {
+        spacing: Duration,
+    },
     StopRedrive,
     RetryNow,
     Discard,
@@ -72,7 +76,7 @@ pub async fn change(
     // The operation decides which messages the selection resolves to. Stopping a redrive applies to
     // pending messages, as retrying does.
     let operation = match change {
-        Change::Redrive { .. } => Operation::Redrive,
+        Change::Redrive { .. } | Change::Rerun { .. } => Operation::Redrive,
         Change::RetryNow | Change::StopRedrive => Operation::RetryNow,
         Change::Discard => Operation::Discard,
     };
@@ -82,8 +86,11 @@ pub async fn change(
     let mut changed = 0;
     for ids in ids.chunks(BATCH as usize) {
         let batch = Selection::InStates { ids: ids.into(), states: states.clone() };
+        if let Change::Rerun { .. } = change {
+            store.drop_follow_ups(ids).await.map_err(|error| ChangeError { changed, error })?;
+        }
         let count = match change {
-            Change::Redrive { spacing } => {
+            Change::Redrive { spacing } | Change::Rerun { spacing } => {
                 // This batch becomes due after the earlier ones, so the rate holds across batches.
                 let first_due_after = times(spacing, changed);
                 store.redrive(&batch, BATCH, first_due_after, spacing).await

@@ -15,7 +15,7 @@ use std::str::FromStr;
 use outboxd_base::times;
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{
-    MessageId, Routing, State, TopicPattern, cause_matches, endpoint_topic, in_doubt,
+    MessageId, Reason, Routing, State, TopicPattern, cause_matches, endpoint_topic, in_doubt,
 };
 use outboxd_store::{Copies, Search};
 use uuid::Uuid;
@@ -46,7 +46,7 @@ pub const FILTERS: [(&str, bool, &str); 17] = [
     (
         "reason",
         true,
-        "The reason of the last failure, such as `retry`, `cancelled`, `expired` or `discarded`.",
+        "The reason of the last failure, such as `retry`, `cancelled`, `expired` or `discarded`. `partial` matches messages that were delivered although a write failed.",
     ),
     ("cause", true, "The cause of the last failure, such as `503 from hooks.example.com`."),
     (
@@ -143,7 +143,7 @@ impl Terms {
         // A search for a key lists a delivered event once, and not again for each delivered copy.
         // Those copies match only if the terms ask about recipients.
         let is_about_recipients = self.names_recipient()
-            || self.pairs().any(|(name, _)| matches!(name, "state" | "captured"));
+            || self.pairs().any(|(name, _)| matches!(name, "state" | "captured" | "reason"));
         let copies = if is_about_recipients { Copies::All } else { Copies::Undelivered };
 
         if self.0.len() > TERMS_MAX {
@@ -372,7 +372,11 @@ impl Filter {
             search.states = vec![State::Delivered];
         } else if self.scheduled {
             search.states = vec![State::Pending, State::Held];
-        } else if search.failed || !search.reasons.is_empty() {
+        } else if search.reasons == [Reason::Partial] && !search.failed {
+            search.states = vec![State::Delivered];
+        } else if search.failed
+            || (!search.reasons.is_empty() && !search.reasons.contains(&Reason::Partial))
+        {
             // Only undelivered messages can have failed.
             search.states = UNDELIVERED.into();
         }

@@ -134,6 +134,7 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
         Ok(Reason::NoEndpoint) => "no endpoint",
         Ok(Reason::EndpointDisabled) => "endpoint disabled",
         Ok(Reason::EndpointInvalid) => "invalid filter or format",
+        Ok(Reason::Partial) => "a write failed",
         _ => reason,
     })
 }

@@ -55,9 +55,13 @@ pub struct RedriveArgs {
     /// Also send dead letters whose expiry has passed. IDs and "--reason expired" imply this
     #[arg(long)]
     include_expired: bool,
+    /// Call the handler again even if it has succeeded, and only its follow-ups were refused. This
+    /// drops them, and repeats the handler's writes
+    #[arg(long)]
+    rerun: bool,
     /// Stop a redrive: its messages that are still waiting become dead letters again. Without a
     /// filter, stops all
-    #[arg(long, conflicts_with_all = ["rate", "include_expired"])]
+    #[arg(long, conflicts_with_all = ["rate", "include_expired", "rerun"])]
     stop: bool,
 }
 
@@ -77,6 +81,7 @@ struct Options {
     /// The time between two redriven messages, which is the inverse of `--rate`.
     spacing: Duration,
     include_expired: bool,
+    rerun: bool,
     /// Whether an event's copies for subscribers and endpoints are left unchanged.
     excludes_recipients: bool,
 }
@@ -92,8 +97,12 @@ pub async fn redrive(global: &Global, args: RedriveArgs) -> anyhow::Result<()> {
         )
         .await;
     }
-    let options =
-        Options { spacing: args.rate, include_expired: args.include_expired, ..Options::default() };
+    let options = Options {
+        spacing: args.rate,
+        include_expired: args.include_expired,
+        rerun: args.rerun,
+        ..Options::default()
+    };
     run(global, Action::Redrive, args.selection, options).await
 }
 
@@ -121,6 +130,7 @@ async fn run(
     let with_options = |mut plan: Plan| {
         plan.spacing = options.spacing;
         plan.include_expired |= options.include_expired;
+        plan.rerun = options.rerun;
         plan
     };
     let filter_plan =

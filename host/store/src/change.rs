@@ -117,7 +117,7 @@ impl Change {
             }
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
-        let reason_and_error = transition.cause();
+        let reason_and_error = settlement.cause();
         let wait = settlement.wait;
         let carryover = settlement.carryover.clone();
 

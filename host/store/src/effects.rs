@@ -85,11 +85,18 @@ impl Effects {
     /// Turns a permanent error, such as a missing insert privilege, into `Refused` if these effects
     /// publish anything. The relay then isolates the results that publish, and writes the others.
     pub(crate) fn refusal(&self, error: OutboxError) -> OutboxError {
-        if error.is_broken() && self.publishes() {
-            OutboxError::refused(error.reason())
-        } else {
-            error
+        if !error.is_broken() || !self.publishes() {
+            return error;
         }
+        // The relay has checked its own schema, so the application's trigger names what is missing,
+        // and a migration can't help.
+        if error.is_missing_object() {
+            return OutboxError::refused(format!(
+                "{}; check the outbox's triggers",
+                error.message()
+            ));
+        }
+        OutboxError::refused(error.reason())
     }
 }
 

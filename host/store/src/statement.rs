@@ -158,7 +158,7 @@ macro_rules! with_common_names {
                 record_cancellations delete_cancellations;
             "sql/messages": list_messages show_message messages_with_last_attempt statuses histories
                 payloads dedup_keys captured_ids find_copies set_payload
-                redrive undo_redrive retry_now;
+                redrive undo_redrive retry_now drop_follow_ups;
             "sql/search": has_key_index;
             "sql/replay": replay_facts oldest_delivery insert_replay_copies;
             "sql/endpoints": list_endpoints endpoints_of_tenants endpoints_with_secrets

@@ -119,7 +119,7 @@ impl Names {
             summary_columns endpoint_columns secret_columns not_cancelled next_history set_lease claimed_columns
             update_keys lease_horizon lane_start from_key_row unfinished_messages failing_since
             snapshot_age key_message_columns first_held_back held_back_ms has_large_headers
-            conditions_are_functions);
+            conditions_are_functions history_without_follow_ups);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
         // A message waits to be replayed if it was delivered before, and its attempts start over.
@@ -165,7 +165,7 @@ impl Names {
             .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
             summary_columns endpoint_columns secret_columns not_cancelled last_history_entry failing_since
-            descends_from_ids held_back_ms key_message_columns);
+            descends_from_ids held_back_ms key_message_columns history_without_follow_ups);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
@@ -220,7 +220,7 @@ impl Names {
         fragments!(names, "sqlite/sql/fragments":
             unfinished_messages failing_since summary_columns endpoint_columns secret_columns not_cancelled
             next_history set_lease claimed_columns topics_of_copies lease_horizon key_message_columns
-            first_held_back held_back_ms fits_in_memory);
+            first_held_back held_back_ms fits_in_memory history_without_follow_ups);
         names.set("row_bytes_max", i64::MAX.to_string());
         fragments!(names, "database/sql/fragments": history_if_few);
         Ok(names)

@@ -71,6 +71,9 @@ fn next_step(kind: &str) -> &'static str {
         "paused" => "Run \"outboxd resume\" when you are ready.",
         "parked" => "Fix the plugin, or roll it back.",
         "order" => "Fix the handler, or remove batch.runs from its manifest.",
+        "unread-failure" => {
+            "Check the status in the handler, and see the messages with \"outboxd messages ls --reason partial\"."
+        }
         "unrouted" => "Deploy a plugin for the topic, or discard its messages.",
         "late" => "Open its oldest message, which says what it waits for.",
         "blocked-keys" => "Redrive or discard the dead letter.",

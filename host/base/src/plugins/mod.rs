@@ -17,6 +17,7 @@ use async_trait::async_trait;
 use outboxd_core::concurrency::Restraint;
 use outboxd_core::failure::Previous;
 use outboxd_core::header_keys::HeaderKeys;
+use outboxd_core::lost_keys::LostKey;
 use outboxd_core::{
     Admission, BatchLimits, Claim, Lease, Order, Outcome, Rate, RetryPolicy, Routing,
 };
@@ -78,6 +79,7 @@ pub struct CallControl {
     pub run: Option<RunMember>,
     /// Those of the message's earlier attempts.
     pub header_keys: HeaderKeys,
+    pub lost_keys: Vec<LostKey>,
 }
 
 /// A message of a run with `batch.runs`. The relay starts all of the run's attempts at once, so the

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use outboxd_core::failure::{Contacts, HELD_BACK};
 use outboxd_core::header_keys::HeaderKeys;
+use outboxd_core::lost_keys::LostKey;
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Blame, Clues, FollowUp, Jitter, Outcome, Reason, Target};
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -42,6 +43,10 @@ pub struct CallResult {
     pub transcript: Transcript,
     /// Those of this attempt and the earlier ones. Empty if no plugin was called.
     pub header_keys: HeaderKeys,
+    /// Likewise, but `None` if no plugin was called.
+    pub lost_keys: Option<Vec<LostKey>>,
+    /// Says which write has failed, if the handler has succeeded anyway.
+    pub failed_write: Option<String>,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
     /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have
@@ -104,6 +109,8 @@ impl CallResult {
             log: None,
             transcript: Transcript::default(),
             header_keys: HeaderKeys::default(),
+            lost_keys: None,
+            failed_write: None,
             had_effects: true,
             doubt: None,
             paced: Paced::No,

@@ -7,7 +7,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::LastAttempt;
+use crate::Unpublished;
 use crate::header_keys::HeaderKeys;
+use crate::lost_keys::LostKey;
 
 /// Everything that a claim knows about a message's earlier attempts and its place in the queue. The
 /// default describes a new message.
@@ -50,9 +52,13 @@ pub struct Carryover {
     pub probe_due_ms: u64,
     #[serde(skip_serializing_if = "HeaderKeys::is_empty")]
     pub header_keys: HeaderKeys,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_keys: Vec<LostKey>,
     /// See [`crate::Claim::replay`].
     #[serde(skip_serializing_if = "is_default")]
     pub replay: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unpublished: Option<Box<Unpublished>>,
 }
 
 impl Previous {
@@ -96,7 +102,8 @@ impl Previous {
 impl Carryover {
     /// Returns what still applies after a redrive.
     pub fn for_redrive(self) -> Carryover {
-        Carryover { header_keys: self.header_keys, replay: self.replay, ..Carryover::default() }
+        let Carryover { header_keys, lost_keys, replay, unpublished, .. } = self;
+        Carryover { header_keys, lost_keys, replay, unpublished, ..Carryover::default() }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -47,6 +47,7 @@ impl CallEgress {
 
     /// Records a checkpoint, which lets a retry skip the writes that have ended.
     pub fn note_saved_checkpoint(&self) {
+        self.sent.lock().note_checkpoint();
         if let Some(writes) = &self.at_most_once_writes {
             writes.lock().save_checkpoint();
         }

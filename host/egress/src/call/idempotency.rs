@@ -1,31 +1,16 @@
-//! Finds a handler's mistakes with idempotency keys.
-//!
-//! If a target accepts different bodies under one key, it may have ignored all but the first. That
-//! fails the attempt. Two other mistakes lose nothing and show only afterwards, so they get a
-//! warning:
+//! Compares the idempotency keys of a test case with those of its retry, for `plugin test`. It warns
+//! about two mistakes:
 //!
 //! - The key changes on a retry, so the target may act twice.
 //! - The body changes on a retry under the same key, so the target may reject the request
 //!   permanently.
-//!
-//! [`SentKeys`] has the requests of one call. [`KeyHistory`] keeps their hashes until the message's
-//! next attempt.
 
-use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
-use std::time::{Duration, Instant};
 
-use outboxd_core::{MessageId, masked_request_line};
+use outboxd_core::masked_request_line;
 
 /// The most requests of one call that are compared.
 const REQUESTS_MAX: usize = 32;
-/// The most failed messages that one plugin version remembers. A handler makes the same mistake on
-/// every message, so a sample is enough to find it.
-const MESSAGES_MAX: usize = 1024;
-/// After this long, a message may be forgotten to make room for others. Another relay may have
-/// finished it.
-const AGE_MAX: Duration = Duration::from_secs(3600);
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The most bytes of a URL that are kept for a warning.
 const URL_BYTES_MAX: usize = 1 << 10;
 const OPT_OUT: &str = "; if it is intended, set warnings.idempotency_key = false in the manifest";
@@ -33,8 +18,6 @@ const OPT_OUT: &str = "; if it is intended, set warnings.idempotency_key = false
 /// The requests of one call that carry an idempotency key.
 #[derive(Default)]
 pub struct SentKeys {
-    /// The number of the last checkpoint. A later step may call the same URL for something else.
-    pub step: u32,
     /// Each request, with its method and URL for a warning.
     sent: Vec<(Fingerprint, String)>,
 }
@@ -47,7 +30,6 @@ struct Fingerprint {
     key: KeyHash,
     /// The checksum of the body. `None` if it is unknown, or expected to differ on a retry.
     body: Option<u32>,
-    is_accepted: bool,
 }
 
 /// The hash of a request's idempotency headers.
@@ -80,32 +62,19 @@ impl Fingerprint {
 }
 
 impl SentKeys {
-    /// Records a request if it has a key and may change something.
-    pub fn note<'a>(
-        &mut self,
-        method: &str,
-        url: &impl ToString,
-        headers: impl Iterator<Item = (&'a str, &'a [u8])>,
-    ) {
-        if let Some(key) = KeyHash::of(method, headers) {
-            self.add(method, &url.to_string(), key, None, false);
-        }
-    }
-
+    /// `step` is the number of the last checkpoint. A later step may call the same URL for
+    /// something else.
     pub(super) fn add(
         &mut self,
+        step: u32,
         method: &str,
         url: &str,
         key: KeyHash,
         body: Option<u32>,
-        is_accepted: bool,
     ) {
         if self.sent.len() < REQUESTS_MAX {
             let line = [method, " ", &url[..url.floor_char_boundary(URL_BYTES_MAX)]].concat();
-            self.sent.push((
-                Fingerprint { operation: hash((self.step, method, url)), key, body, is_accepted },
-                line,
-            ));
+            self.sent.push((Fingerprint { operation: hash((step, method, url)), key, body }, line));
         }
     }
 
@@ -113,36 +82,13 @@ impl SentKeys {
         self.sent.is_empty()
     }
 
-    /// Returns an error if the target has accepted different bodies under one key.
-    pub fn reused_key(&self) -> Option<String> {
-        let accepted = || {
-            self.sent.iter().filter(|(request, _)| request.is_accepted && request.body.is_some())
-        };
-        let (_, line) = accepted().find(|(request, _)| {
-            accepted().any(|(other, _)| {
-                other.has_same_operation_and_key(request) && other.body != request.body
-            })
-        })?;
-        Some(format!(
-            "{} was sent with different bodies under one idempotency key, so the target may have ignored all but the \
-             first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`){OPT_OUT}",
-            masked_request_line(line)
-        ))
-    }
-
     /// Returns a warning if a request of this call had another key or body in the `earlier` call.
     pub fn changed_since(&self, earlier: &SentKeys) -> Option<String> {
-        self.warning(&earlier.fingerprints())
+        Some(self.mistake(&earlier.fingerprints())? + OPT_OUT)
     }
 
     fn fingerprints(&self) -> Vec<Fingerprint> {
         self.sent.iter().map(|(fingerprint, _)| *fingerprint).collect()
-    }
-
-    /// Returns a warning about the first mistake in this call's requests, given those of the
-    /// `earlier` call.
-    fn warning(&self, earlier: &[Fingerprint]) -> Option<String> {
-        Some(self.mistake(earlier)? + OPT_OUT)
     }
 
     fn mistake(&self, earlier: &[Fingerprint]) -> Option<String> {
@@ -215,43 +161,6 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// The keys that one plugin version sent for messages that will be retried.
-#[derive(Default)]
-pub struct KeyHistory {
-    messages: HashMap<MessageId, (Instant, Vec<Fingerprint>)>,
-    warned_at: Option<Instant>,
-}
-
-impl KeyHistory {
-    /// Records an attempt. Returns a warning if it misused a key, but at most one every ten
-    /// minutes.
-    pub fn note(
-        &mut self,
-        message: MessageId,
-        keys: &SentKeys,
-        will_be_retried: bool,
-        now: Instant,
-    ) -> Option<String> {
-        let earlier = self.messages.remove(&message);
-        if will_be_retried {
-            if self.messages.len() >= MESSAGES_MAX {
-                self.messages.retain(|_, (at, _)| now.duration_since(*at) < AGE_MAX);
-            }
-            if self.messages.len() < MESSAGES_MAX {
-                self.messages.insert(message, (now, keys.fingerprints()));
-            }
-        }
-        let may_warn = self.warned_at.is_none_or(|at| now.duration_since(at) >= WARNING_INTERVAL);
-        if !may_warn {
-            return None;
-        }
-        let earlier_requests = earlier.map(|(_, requests)| requests).unwrap_or_default();
-        let warning = keys.warning(&earlier_requests)?;
-        self.warned_at = Some(now);
-        Some(warning)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,13 +168,16 @@ mod tests {
     /// Parses requests that are written as `METHOD PATH KEY`, and `save` for a checkpoint.
     fn sent(requests: &[&str]) -> SentKeys {
         let mut keys = SentKeys::default();
+        let mut step = 0;
         for request in requests {
             match request.split(' ').collect::<Vec<_>>()[..] {
                 [method, path, key] => {
                     let headers = [("accept", &b"*/*"[..]), ("Idempotency-Key", key.as_bytes())];
-                    keys.note(method, &format!("https://a.example{path}"), headers.into_iter());
+                    if let Some(key) = KeyHash::of(method, headers.into_iter()) {
+                        keys.add(step, method, &format!("https://a.example{path}"), key, None);
+                    }
                 }
-                _ => keys.step += 1,
+                _ => step += 1,
             }
         }
         keys
@@ -294,7 +206,7 @@ mod tests {
             let mut keys = SentKeys::default();
             bodies
                 .iter()
-                .for_each(|body| keys.add("POST", "https://a.example", KeyHash(1), *body, true));
+                .for_each(|body| keys.add(0, "POST", "https://a.example", KeyHash(1), *body));
             keys
         };
 
@@ -304,8 +216,6 @@ mod tests {
                 .unwrap()
                 .starts_with("the body of POST")
         );
-        assert!(sent(&[Some(1), Some(2)]).reused_key().unwrap().contains("with different bodies"));
-        assert_eq!(sent(&[Some(1), Some(1), None]).reused_key(), None);
         assert_eq!(sent(&[Some(1), Some(1)]).changed_since(&sent(&[Some(1)])), None);
         assert_eq!(sent(&[Some(1)]).changed_since(&sent(&[None])), None);
     }
@@ -321,27 +231,5 @@ mod tests {
         ] {
             assert_eq!(sent(second).changed_since(&sent(first)), None, "{first:?}");
         }
-    }
-
-    #[test]
-    fn the_history_is_bounded_and_warns_rarely() {
-        let mut history = KeyHistory::default();
-        let start = Instant::now();
-        let id = |number: usize| {
-            format!("00000000-0000-0000-0000-{number:012}").parse().map(MessageId).unwrap()
-        };
-        let first = sent(&["POST /charges a"]);
-        let second = sent(&["POST /charges b"]);
-
-        for number in 0..2 * MESSAGES_MAX {
-            assert_eq!(history.note(id(number), &first, true, start), None);
-        }
-
-        assert_eq!(history.messages.len(), MESSAGES_MAX);
-        assert!(history.note(id(0), &second, true, start).is_some());
-        assert!(history.note(id(1), &second, true, start).is_none());
-        assert!(history.note(id(2), &second, true, start + WARNING_INTERVAL).is_some());
-        history.note(id(5000), &first, true, start + 2 * AGE_MAX);
-        assert_eq!(history.messages.len(), 1);
     }
 }

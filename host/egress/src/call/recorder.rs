@@ -19,8 +19,9 @@ use outboxd_brokers::{Outgoing, Protocol};
 use outboxd_core::transcript::{Exchange, Transcript};
 use outboxd_core::{Claim, Message, MessageId};
 
+use super::gateway::Transport;
 use super::idempotency::SentKeys;
-use super::request_record::{Position, RequestRecord, StatusCheck, header_texts, split_origin};
+use super::request_record::{Position, RequestRecord, header_texts, split_origin};
 use super::send_record::{SendRecord, outbox_message_id};
 use super::state::CallEgress;
 
@@ -41,12 +42,8 @@ pub(crate) struct Recorder {
     /// The number of entries in the *prelude*: what the handler sent before it read its checkpoint,
     /// and so sends again on every attempt. `None` until it reads or saves a checkpoint.
     prelude_len: Option<usize>,
-    /// The last write, or the last read if there was none. A follow-up is a write without an entry.
-    decisive: Option<Entry>,
-    has_written: bool,
 }
 
-#[derive(Clone)]
 enum Entry {
     /// An HTTP request or a TCP connection. `is_for_endpoint` refers to a customer's webhook URL.
     Request { record: Arc<RequestRecord>, is_for_endpoint: bool },
@@ -115,6 +112,10 @@ impl CallEgress {
         recorder.prelude_len.get_or_insert(0);
     }
 
+    pub(super) fn step(&self) -> u32 {
+        self.recorder.lock().step
+    }
+
     /// Records that the handler has read its checkpoint.
     pub fn end_prelude(&self) {
         let Recorder { entries, prelude_len, .. } = &mut *self.recorder.lock();
@@ -171,38 +172,17 @@ impl CallEgress {
         record
     }
 
-    pub fn note_follow_up(&self) {
-        let mut recorder = self.recorder.lock();
-        recorder.decisive = None;
-        recorder.has_written = true;
-    }
-
-    /// Describes how the call's last write has failed. If it only read, its last read counts.
-    pub fn last_write_failure(&self, check: StatusCheck) -> Option<String> {
-        match self.recorder.lock().decisive.as_ref()? {
-            Entry::Request { record, .. } => record.describe_failure(check),
-            Entry::Send(record) => {
-                (!record.has_succeeded()).then(|| "a failed send to a broker".into())
-            }
-        }
-    }
-
-    /// Returns the idempotency keys of the requests in the record.
+    /// Returns the idempotency keys of the requests in the record, if their targets are mocks.
     pub fn sent_keys(&self) -> SentKeys {
         let mut keys = SentKeys::default();
+        if !matches!(self.gateway.transport, Transport::Mock(_)) {
+            return keys;
+        }
         for (step, entry) in &self.recorder.lock().entries {
             if let Entry::Request { record, .. } = entry
                 && let Some(key) = record.idempotency_key
             {
-                keys.step = *step;
-                let is_accepted = matches!(record.status(), Some(200..300));
-                keys.add(
-                    record.method.as_str(),
-                    &record.url,
-                    key,
-                    record.stable_checksum(),
-                    is_accepted,
-                );
+                keys.add(*step, record.method.as_str(), &record.url, key, record.stable_checksum());
             }
         }
         keys
@@ -292,13 +272,7 @@ impl CallEgress {
     /// Adds an entry. At the limit it replaces the last one, because a call usually ends with the
     /// request that made it fail.
     fn add_entry(&self, entry: Entry) {
-        let Recorder { entries, omitted, step, decisive, has_written, .. } =
-            &mut *self.recorder.lock();
-        let is_read = matches!(&entry, Entry::Request { record, .. } if record.method.is_safe());
-        if !(is_read && *has_written) {
-            *decisive = Some(entry.clone());
-            *has_written = !is_read;
-        }
+        let Recorder { entries, omitted, step, .. } = &mut *self.recorder.lock();
         if entries.len() >= EXCHANGES_MAX + self.messages().len() {
             entries.pop();
             *omitted += 1;

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use flate2::Crc;
 use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
 use outboxd_base::redact::{MASK, RecordRedactor, Redactor};
@@ -43,9 +44,9 @@ const CACHED_LINES_MAX: usize = 256;
 
 /// One HTTP request and its response, or one TCP connection.
 pub(crate) struct RequestRecord {
-    pub(super) method: Method,
+    pub(crate) method: Method,
     /// The URL as the guest wrote it, with placeholders for secrets.
-    pub(super) url: String,
+    pub(crate) url: String,
     pub(super) idempotency_key: Option<KeyHash>,
     pub(super) redactor: Redactor,
     /// The call's message. `None` if it has several.
@@ -55,6 +56,7 @@ pub(crate) struct RequestRecord {
     /// The status or the error, and how long it took to arrive. A TCP connection has no status.
     completion: OnceLock<(Result<Option<StatusCode>, EgressError>, Duration)>,
     request_body: Mutex<BodyPrefix>,
+    request_checksum: Mutex<Crc>,
     response_body: Mutex<BodyPrefix>,
     /// The redacted start of the response. It is computed only once, so don't read it before the
     /// call has ended.
@@ -62,25 +64,6 @@ pub(crate) struct RequestRecord {
     /// Set only in a full record.
     request_headers: Option<Headers>,
     response_headers: OnceLock<HeaderMap>,
-}
-
-/// Which statuses a handler must not respond to with a success.
-#[derive(Clone, Copy)]
-pub enum StatusCheck {
-    /// Those that a retry can clear.
-    Transient,
-    /// Also redirects and client errors, unless they often mean that the work is done.
-    Any,
-}
-
-impl StatusCheck {
-    fn fails(self, status: u16) -> bool {
-        match status {
-            408 | 429 | 500.. => true,
-            ..300 | 302..=304 | 404 | 409 | 410 | 412 => false,
-            _ => matches!(self, StatusCheck::Any),
-        }
-    }
 }
 
 /// The position of an exchange among those of its call.
@@ -108,6 +91,7 @@ impl RequestRecord {
             is_captured: AtomicBool::new(false),
             completion: OnceLock::new(),
             request_body: Mutex::default(),
+            request_checksum: Mutex::default(),
             response_body: Mutex::default(),
             excerpt: OnceLock::new(),
             request_headers: None,
@@ -142,6 +126,7 @@ impl RequestRecord {
     /// Captures the next chunk of the request's body, and lets the redactor find the credentials in
     /// it.
     pub(crate) fn capture_request_body(&self, data: &[u8], is_last: bool) {
+        self.request_checksum.lock().update(data);
         let mut body = self.request_body.lock();
         // The captured prefix is searched once, as soon as it can't grow any more.
         let is_prefix_final =
@@ -163,20 +148,29 @@ impl RequestRecord {
         self.claim.as_ref().map_or(&[], |claim| claim.message.payload.as_bytes())
     }
 
-    /// Returns a checksum of the request's body, unless the body is expected to differ on a retry.
-    /// That is the case with a multipart boundary, a signed token, or compression, which may
-    /// include the time.
+    /// Returns a checksum of the request's whole body, once that has ended.
+    pub(super) fn body_checksum(&self) -> Option<u32> {
+        (!self.is_request_body_pending()).then(|| self.request_checksum.lock().sum())
+    }
+
+    /// Returns that checksum, unless the body is expected to differ on a retry. That is the case
+    /// with a multipart boundary, a signed token, or compression, which may include the time.
     pub(super) fn stable_checksum(&self) -> Option<u32> {
+        let checksum = self.body_checksum()?;
         let body = self.request_body.lock();
-        if body.is_payload(self.payload()) {
-            // The payload is the same on every attempt, so any constant will do.
-            return Some(0);
-        }
-        let checksum = body.checksum(self.payload())?;
-        let is_multipart = body.prefix.starts_with(b"--");
         // The claims of a JWT follow a dot, and start with `{"` in base64.
         let has_jwt = || memchr::memmem::find(&body.prefix, b".eyJ").is_some();
-        if body.compression.is_some() || is_multipart || has_jwt() { None } else { Some(checksum) }
+        let may_differ =
+            || body.compression.is_some() || body.prefix.starts_with(b"--") || has_jwt();
+        (body.is_payload(self.payload()) || !may_differ()).then_some(checksum)
+    }
+
+    pub(super) fn with_request_body<T>(&self, read: impl FnOnce(&[u8]) -> T) -> T {
+        read(&self.request_body.lock().prefix)
+    }
+
+    pub(crate) fn has_idempotency_key(&self) -> bool {
+        self.idempotency_key.is_some()
     }
 
     /// Records the result. Only the first call counts.
@@ -241,18 +235,6 @@ impl RequestRecord {
 
     pub(super) fn status(&self) -> Option<u16> {
         self.result()?.as_ref().ok()?.map(u16::from)
-    }
-
-    /// Says how the request has failed, if it has.
-    pub(super) fn describe_failure(&self, check: StatusCheck) -> Option<String> {
-        let result = match self.result() {
-            Some(Ok(_)) => format!("HTTP {}", self.status().filter(|status| check.fails(*status))?),
-            _ => "no response".into(),
-        };
-        Some(match split_origin(&self.masked_line()).0.split_once("://") {
-            Some((_, host)) => format!("{result} from {host}"),
-            None => result,
-        })
     }
 
     /// Returns how long the request took, or has taken so far.

@@ -69,10 +69,6 @@ impl SendRecord {
             .get_or_init(|| (result.clone().map(|()| is_duplicate), self.started.elapsed()));
     }
 
-    pub(super) fn has_succeeded(&self) -> bool {
-        matches!(self.completion.get(), Some((Ok(_), _)))
-    }
-
     /// Returns the redacted form that the outbox message's history stores.
     pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
         let (result, took) = self.completion.get_or_init(|| {

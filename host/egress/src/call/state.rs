@@ -27,9 +27,11 @@ use super::blame::{self, Culprit};
 use super::deadline::CallDeadline;
 use super::error::EgressError;
 use super::gateway::{Gateway, Transport};
+use super::keyed_writes::KeyedWrites;
 use super::last_response::LastResponse;
 use super::limits::Limits;
 use super::recorder::Recorder;
+use super::sent::SentList;
 use super::target_health::TargetStatus;
 use crate::guard::destination::Destination;
 use crate::http::placeholders::plain_placeholder;
@@ -116,6 +118,8 @@ pub struct SharedState {
     pub(crate) rejected_count: AtomicU32,
     /// Tracks whether each write may have arrived. `None` without `retry.at_most_once`.
     pub(crate) at_most_once_writes: Option<Mutex<Writes>>,
+    pub(crate) sent: Mutex<SentList>,
+    pub(super) keyed_writes: KeyedWrites,
     pub(crate) last_response: LastResponse,
     /// Notes each request and its response, for the attempt's transcript.
     pub(super) recorder: Mutex<Recorder>,
@@ -177,6 +181,8 @@ impl CallEgress {
             contacts: Mutex::default(),
             effect_count: AtomicU32::new(0),
             rejected_count: AtomicU32::new(0),
+            sent: Mutex::default(),
+            keyed_writes: KeyedWrites::default(),
             last_response: LastResponse::default(),
             recorder: Mutex::default(),
             target_status: Arc::default(),

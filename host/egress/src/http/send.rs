@@ -28,7 +28,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::body::{RequestBody, ResponseBody};
+use super::body::{IncomingBody, RequestBody, ResponseBody};
 use super::endpoint::ToEndpoint;
 use super::placeholders::{self, Piece};
 use super::receipt::is_receipt;
@@ -40,6 +40,7 @@ use crate::call::blame::Asked;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::request_record::RequestRecord;
+use crate::call::sent::PendingEntry;
 use crate::call::state::CallEgress;
 use crate::call::target_health::{HealthSignal, PendingResponse};
 use crate::guard::credentials;
@@ -54,6 +55,8 @@ pub struct AdmittedRequest {
     /// Counts the request towards `limits.requests_at_once`.
     in_flight: OwnedSemaphorePermit,
     pub(super) record: Arc<RequestRecord>,
+    /// Its index in the call's [`crate::SentList`].
+    sent_index: usize,
 }
 
 impl AdmittedRequest {
@@ -118,10 +121,12 @@ impl CallEgress {
                 if self.is_mocked(&destination) {
                     request.extensions_mut().insert(RequestLine(record.history_line()));
                 }
-                Ok(AdmittedRequest { destination, request, in_flight, record })
+                let sent_index = self.sent.lock().start(&record.method, &record.url);
+                Ok(AdmittedRequest { destination, request, in_flight, record, sent_index })
             }
             Err(error) => {
                 record.fail(&error);
+                self.note_unsent(&record.method, &record.url);
                 Err(error)
             }
         }
@@ -327,7 +332,7 @@ impl CallEgress {
         body: RequestBody,
         waits: Waits,
     ) -> Result<Response<ResponseBody>, EgressError> {
-        let AdmittedRequest { destination, request, in_flight, record } = admitted;
+        let AdmittedRequest { destination, request, in_flight, record, sent_index } = admitted;
         let started = Instant::now();
         let method = request.method().clone();
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
@@ -351,7 +356,10 @@ impl CallEgress {
         let body = if record.is_request_body_pending() { recorded(body, &record) } else { body };
         // Until `pending` ends, the target counts as failed, because the call may time out first.
         let pending = PendingResponse::new(&self.target_status);
-        let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
+        let entry = PendingEntry { egress: self, index: sent_index, record: &record };
+        let sent =
+            self.keyed_round_trip(&destination, request.map(|()| body), &record, waits).await;
+        entry.end(sent.as_ref().ok().map(Response::status));
 
         // Report the result to whatever tracks the credential, the endpoint, pacing and health.
         let is_credential_suspect = match &sent {
@@ -413,6 +421,25 @@ impl CallEgress {
         Ok(response.map(|body| {
             ResponseBody::new(body, download_left, record, target_status, waits, in_flight)
         }))
+    }
+
+    /// Makes the round trip, after checking the request's idempotency key if it has one.
+    async fn keyed_round_trip(
+        &self,
+        destination: &Destination,
+        mut request: Request<RequestBody>,
+        record: &RequestRecord,
+        waits: Waits,
+    ) -> Result<Response<IncomingBody>, EgressError> {
+        let mut write = None;
+        if record.has_idempotency_key() {
+            write = Some(self.begin_keyed_write(&mut request, record).await?);
+        }
+        let response = self.round_trip(destination, request, waits).await?;
+        if let Some(write) = &mut write {
+            write.status = Some(response.status().as_u16());
+        }
+        Ok(response)
     }
 
     /// Returns the target of a request, and its credential if it has one.

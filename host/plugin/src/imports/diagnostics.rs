@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use outboxd_core::success::Oversight;
+
 use crate::runtime::cpu::CpuMeter;
 
 /// The CPU time beyond its budget in which an interpreter can report the line that it is running.
@@ -13,15 +15,20 @@ const CPU_GRACE: Duration = Duration::from_millis(50);
 
 /// The most warnings that a call keeps. With only one, the first would hide the others.
 const WARNINGS_MAX: usize = 5;
+const OVERSIGHTS_MAX: usize = 128;
 
 /// Per-call state. Its strings are redacted and bounded.
 pub(crate) struct Diagnostics {
     /// The likely mistakes that don't fail the call, one per line.
     pub(crate) warning: Option<String>,
-    /// A failure that the handler has ignored or caught. It turns a success into a retry.
+    /// The failures that the handler has ignored or swallowed.
+    pub(crate) oversights: Vec<Oversight>,
+    /// The error that replaces the handler's success. It is decided when the call has ended.
     pub(crate) unhandled_failure: Option<String>,
+    /// Whether the SDK ends the call because the handler has misused it.
+    pub(crate) is_refused_by_sdk: bool,
     /// Whether a batch's handler has returned a failure for some message.
-    pub(crate) has_reported_failure: bool,
+    pub(crate) has_returned_failure: bool,
     /// The file and line that the guest was running when its CPU budget was spent.
     pub(crate) location: Option<String>,
     cpu_budget: Duration,
@@ -32,8 +39,10 @@ impl Diagnostics {
     pub(crate) fn new(cpu_budget: Duration) -> Diagnostics {
         Diagnostics {
             warning: None,
+            oversights: Vec::new(),
             unhandled_failure: None,
-            has_reported_failure: false,
+            is_refused_by_sdk: false,
+            has_returned_failure: false,
             location: None,
             cpu_budget,
             has_polled_cpu: false,
@@ -52,6 +61,12 @@ impl Diagnostics {
                 lines.push_str(&line);
             }
             Some(_) => {}
+        }
+    }
+
+    pub(super) fn note_oversight(&mut self, text: String) {
+        if self.oversights.len() < OVERSIGHTS_MAX {
+            self.oversights.push(Oversight::parse(text));
         }
     }
 

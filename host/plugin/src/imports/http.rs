@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use outboxd_core::safe_text;
-use outboxd_egress::{Asked, CallEgress, EgressError, KeyUse};
+use outboxd_egress::{Asked, CallEgress, EgressError, KeyUse, Url};
 
 use super::DEFAULT_KEY;
 use crate::runtime::bindings::outboxd::plugin::context::Host as _;
@@ -113,12 +113,11 @@ impl CallState {
     }
 }
 
-/// Validates a guest's request, checks it against the grants, and sends it.
-async fn check_and_send(
-    egress: CallEgress,
-    request: wit::Request,
-    key_use: Option<KeyUse>,
-) -> Result<wit::Response, EgressError> {
+/// Validates a guest's request.
+fn parse(
+    egress: &CallEgress,
+    request: &wit::Request,
+) -> Result<(http::Method, Url, http::HeaderMap), EgressError> {
     // Both closures record the error for the call's outcome, and return it. `Asked` holds the
     // invalid part of the request: if that text comes from the message, the message is blamed
     // instead of the plugin. An empty text matches no message.
@@ -153,6 +152,19 @@ async fn check_and_send(
         })?;
         headers.append(name, value);
     }
+    Ok((method, url, headers))
+}
+
+/// Validates a guest's request, checks it against the grants, and sends it.
+async fn check_and_send(
+    egress: CallEgress,
+    request: wit::Request,
+    key_use: Option<KeyUse>,
+) -> Result<wit::Response, EgressError> {
+    let (method, url, headers) = parse(&egress, &request).inspect_err(|_| {
+        // The URL is left out, since it may be what is invalid.
+        egress.note_unsent(&request.method.parse().unwrap_or(http::Method::POST), "");
+    })?;
     // A refused request is recorded too, so the redactor must learn the credentials in its body.
     let admitted = egress
         .admit(method, url, headers)

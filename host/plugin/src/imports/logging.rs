@@ -19,6 +19,7 @@ impl logging::Host for CallState {
         context: String,
         message: String,
     ) -> wasmtime::Result<()> {
+        let is_critical = matches!(level, logging::Level::Critical);
         let level = match level {
             logging::Level::Trace => Level::Trace,
             logging::Level::Debug => Level::Debug,
@@ -30,8 +31,10 @@ impl logging::Host for CallState {
         let redacted =
             || one_line(&self.call.egress.redactor().redact(&message), DIAGNOSTIC_BYTES_MAX);
         match context.as_str() {
+            "outboxd:warning" if is_critical => self.call.diagnostics.is_refused_by_sdk = true,
             "outboxd:warning" if is_short && matches!(level, Level::Error) => {
-                self.call.diagnostics.unhandled_failure = Some(redacted())
+                let text = redacted();
+                self.call.diagnostics.note_oversight(text);
             }
             "outboxd:warning" if is_short => {
                 let warning = redacted();

@@ -46,7 +46,6 @@ impl Host for CallState {
         {
             self.call.egress.check_stored(text).map_err(Halt::Denied)?;
         }
-        self.call.egress.note_follow_up();
         Ok(self.call.follow_ups.publish(message, &claim.message)?)
     }
 }

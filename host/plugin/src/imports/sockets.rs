@@ -275,7 +275,12 @@ impl OutputStream for BudgetedStream<DynOutputStream> {
         if !take_from_budget(&budget, bytes.len()) {
             return Err(self.over_budget(EgressError::UploadSpent));
         }
-        self.inner.write(bytes)
+        let has_data = !bytes.is_empty();
+        self.inner.write(bytes)?;
+        if has_data {
+            self.call.get().note_sent_over_tcp();
+        }
+        Ok(())
     }
 
     fn flush(&mut self) -> StreamResult<()> {

@@ -210,7 +210,7 @@ async fn run_batch_handler(
     };
 
     // Report on the call as a whole, and then on each message.
-    instance.store.data_mut().call.diagnostics.has_reported_failure =
+    instance.store.data_mut().call.diagnostics.has_returned_failure =
         results.iter().flatten().any(Result::is_err);
     let call = build_report(&mut instance.store, ended, &bounds, code, time_limit);
     let state = instance.store.data();

@@ -18,6 +18,7 @@ use outboxd_base::plugins::CallResult;
 use outboxd_base::plugins::Evidence;
 use outboxd_core::header_keys::HeaderKeys;
 use outboxd_core::machine::EndCause;
+use outboxd_core::success::Delivery;
 use outboxd_core::{Claim, Draft, Outcome};
 use outboxd_egress::{Gateway, SentKeys, Transcripts};
 use wasmtime::Store;
@@ -27,12 +28,12 @@ use super::bindings::HostSide;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
 use super::call_state::{Call, CallBounds, CallInput, CallKind, CallSetup, CallState};
 use super::cpu::CpuMeter;
-use super::false_success;
 use super::guest_code::GuestCode;
 use super::host_call::HostCall;
 use super::instance::Instance;
 use super::limiter::describe_shortage;
 use super::sandbox::Sandbox;
+use super::success::{self, PARTIAL};
 use super::threads::panic_text;
 use super::verdict::{CallEnd, Observations, Verdict, is_exception, judge};
 use crate::compile::error_chain;
@@ -51,8 +52,10 @@ pub(crate) struct Report {
     pub(crate) published: Vec<Draft>,
     /// The last checkpoint that the call has read or saved.
     pub(crate) saved: Option<Vec<u8>>,
-    /// The idempotency keys that the call sent.
+    /// The idempotency keys that a test case has sent.
     pub(crate) keys: SentKeys,
+    /// Whether the message is delivered although the handler never looked at a failed write.
+    pub(crate) has_unread_failure: bool,
     pub(crate) cpu: Duration,
     /// The most memory that the call held. Bytes.
     pub(crate) memory: usize,
@@ -163,6 +166,7 @@ async fn run_handler(
         outbox: control.outbox,
         recipient: control.recipient,
         header_keys: control.header_keys,
+        lost_keys: control.lost_keys,
     };
     let id = claim.message.shown_id().to_string();
     let headers = headers_of(setup, claim);
@@ -243,6 +247,7 @@ async fn run_without_message<T>(
         outbox: None,
         recipient: None,
         header_keys: HeaderKeys::default(),
+        lost_keys: Vec::new(),
     };
     let mut instance = Instance::new(sandbox, setup, setup.gateway.clone(), input);
     let host_call = instance.store.data().host_call.clone();
@@ -306,19 +311,29 @@ pub(super) fn build_report(
     code: &GuestCode,
     time_limit: Duration,
 ) -> Report {
-    // Take these out, so that an idle instance does not keep them.
-    let drafts = std::mem::take(&mut store.data_mut().call.follow_ups.drafts);
-    let checkpoint = std::mem::take(&mut store.data_mut().call.context.checkpoint);
     let call = &mut store.data_mut().call;
+    let sent = call.egress.take_sent();
+    let mut failed_write = None;
+    if matches!(ended, CallEnd::Returned(Ok(()))) {
+        match success::delivery(call, &sent, &code.setup) {
+            Delivery::Complete => {}
+            Delivery::Partial(write) => failed_write = Some(write),
+            Delivery::Failed(error) => call.diagnostics.unhandled_failure = Some(error),
+        }
+    }
+    // Take these out, so that an idle instance does not keep them.
+    let drafts = std::mem::take(&mut call.follow_ups.drafts);
+    let checkpoint = std::mem::take(&mut call.context.checkpoint);
     let header_keys = call.default_keys.finish();
     let keys = call.egress.sent_keys();
-    if matches!(ended, CallEnd::Returned(Ok(()))) {
-        call.diagnostics.unhandled_failure = false_success::error_of(call, &keys, &code.setup);
-    }
     let state = store.data();
     let call = &state.call;
     state.output.finish();
-    let observed = observe(state, checkpoint.has_saved(), time_limit);
+    let observed = Observations {
+        // A batch is split instead, so that only the message with the mistake dies.
+        would_repeat_write: sent.has_unsaved_write() && !call.has_several_messages(),
+        ..observe(state, checkpoint.has_saved(), time_limit)
+    };
     // An exception has already printed its own error, so only other traps need a backtrace.
     if let CallEnd::Failed(error) = &ended
         && !is_exception(error, &observed)
@@ -344,6 +359,13 @@ pub(super) fn build_report(
     if let (Some(claim), Some(warning)) = (&call.claim, &warning) {
         code.warn_once(claim, warning);
     }
+    let is_unexpected = !code.setup.silenced.unhandled_failure;
+    let has_unread_failure = is_unexpected && failed_write.as_ref().is_some_and(|it| it.is_unread);
+    let failed_write = failed_write
+        .map(|write| call.egress.redactor().redact(&format!("{PARTIAL}: {}", write.description)));
+    if let (Some(claim), Some(warning), true) = (&call.claim, &failed_write, is_unexpected) {
+        code.warn_once_about(PARTIAL, claim, warning);
+    }
     // A success keeps its log lines only if the manifest has `record = "full"`.
     let lines = if call.egress.records_in_full() { state.output.last_lines() } else { None };
     let success_log = match (warning, lines) {
@@ -360,6 +382,8 @@ pub(super) fn build_report(
         http_status,
         response_excerpt,
         header_keys,
+        lost_keys: Some(call.egress.lost_keys()),
+        failed_write,
         evidence: verdict.evidence,
         has_checkpoint: checkpoint.last.is_some(),
         log: if may_have_failed { state.output.last_lines() } else { success_log.clone() },
@@ -382,6 +406,7 @@ pub(super) fn build_report(
         published: if has_succeeded { drafts } else { Vec::new() },
         saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
         keys,
+        has_unread_failure,
         cpu: bounds.cpu.spent(),
         memory: state.limiter.memory_high_water(),
     }
@@ -420,6 +445,10 @@ pub(super) fn observe(
         has_acted: call.egress.has_asked()
             || call.context.pause_key.is_some()
             || has_saved_checkpoint,
+        has_saved_checkpoint,
+        has_reached_limit: call.egress.reached_limit().is_some(),
+        would_repeat_write: false,
+        is_refused_by_sdk: call.diagnostics.is_refused_by_sdk,
         failure: call.egress.failure(),
         unhandled_failure: call.diagnostics.unhandled_failure.clone(),
         location: call.diagnostics.location.clone(),

@@ -20,6 +20,7 @@ use outboxd_base::plugins::Checkpoints;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::header_keys::HeaderKeys;
+use outboxd_core::lost_keys::LostKey;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, KeyRule};
 use tokio_util::sync::CancellationToken;
@@ -186,6 +187,7 @@ pub(crate) struct CallInput {
     /// The customer's endpoint, if the message is a copy for one.
     pub(crate) recipient: Option<Arc<Recipient>>,
     pub(crate) header_keys: HeaderKeys,
+    pub(crate) lost_keys: Vec<LostKey>,
 }
 
 impl CallInput {
@@ -202,6 +204,7 @@ impl CallInput {
             outbox: control.outbox,
             recipient: None,
             header_keys: control.header_keys,
+            lost_keys: control.lost_keys,
         }
     }
 
@@ -212,6 +215,10 @@ impl CallInput {
 }
 
 impl Call {
+    pub(crate) fn has_several_messages(&self) -> bool {
+        self.batch.as_ref().is_some_and(|batch| batch.len() > 1)
+    }
+
     /// Labels the requests that the call sends from now on with the number of its current
     /// checkpoint.
     pub(crate) fn record_checkpoint_step(&self) {
@@ -222,10 +229,20 @@ impl Call {
         // Only test cases and dry runs bring their own gateway. They get no warnings about order.
         let is_dry_run = !Arc::ptr_eq(&gateway, &setup.gateway);
         let order_check = if is_dry_run { None } else { setup.order_check.clone() };
-        let CallInput { claim, batch, bounds, checkpoints, outbox, recipient, header_keys } = input;
+        let CallInput {
+            claim,
+            batch,
+            bounds,
+            checkpoints,
+            outbox,
+            recipient,
+            header_keys,
+            lost_keys,
+        } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
         egress.set_call_deadline(bounds.deadline.clone());
         egress.set_memory(bounds.memory.clone());
+        egress.set_up_keys(lost_keys, setup.silenced.idempotency_key);
         if let Some(pacing) = &bounds.pacing {
             egress.set_pacing(pacing.clone());
         }

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Instant;
 
 use outboxd_base::call_memory::MemoryUser;
-use outboxd_core::{Claim, Outcome, safe_text};
+use outboxd_core::{Claim, safe_text};
+use outboxd_egress::KeyRule;
 use outboxd_egress::secrets::Secrets;
-use outboxd_egress::{KeyHistory, KeyRule, SentKeys};
 use parking_lot::Mutex;
 use wasmtime::WasmBacktrace;
 use wasmtime::component::Component;
@@ -45,8 +44,6 @@ pub(crate) struct GuestCode {
     logged_backtraces: Mutex<BTreeSet<String>>,
     /// The warnings that were logged.
     logged_warnings: Mutex<BTreeSet<String>>,
-    /// The idempotency keys of failed attempts, to compare with those of their retries.
-    key_history: Mutex<KeyHistory>,
 }
 
 /// The most different backtraces, and the most different warnings, that are logged for a version.
@@ -135,7 +132,6 @@ impl GuestCode {
             is_noisy: AtomicBool::new(false),
             logged_backtraces: Mutex::default(),
             logged_warnings: Mutex::default(),
-            key_history: Mutex::default(),
         })
     }
 
@@ -164,31 +160,17 @@ impl GuestCode {
         Ok(code)
     }
 
-    /// Warns if an attempt sends other idempotency keys than the message's previous attempt on this
-    /// relay.
-    pub(crate) fn compare_keys(&self, claim: &Claim, keys: &SentKeys, outcome: &Outcome) {
-        let will_be_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
-        let is_only_attempt = claim.attempt.0 <= 1 && !will_be_retried;
-        if self.setup.silenced.idempotency_key || keys.is_empty() || is_only_attempt {
-            return;
-        }
-        let plugin = &self.setup.plugin;
-        let id = claim.message.id;
-        let warning = self.key_history.lock().note(id, keys, will_be_retried, Instant::now());
-        if let Some(warning) = warning {
-            tracing::warn!(%plugin, message.id = %id, "plugin {plugin}: {warning}");
-        }
+    /// Logs the warnings about a handler, one per line. Each is logged only once for this version.
+    pub(crate) fn warn_once(&self, claim: &Claim, warnings: &str) {
+        warnings.lines().for_each(|warning| self.warn_once_about(warning, claim, warning));
     }
 
-    /// Logs the warnings about a handler, one per line. Each is logged
-    /// only once for this version.
-    pub(crate) fn warn_once(&self, claim: &Claim, warnings: &str) {
+    /// Logs a warning, unless this version has already logged one about `subject`.
+    pub(crate) fn warn_once_about(&self, subject: &str, claim: &Claim, warning: &str) {
         let mut logged_warnings = self.logged_warnings.lock();
-        for warning in warnings.lines() {
-            if logged_warnings.len() < LOGGED_KINDS_MAX && logged_warnings.insert(warning.into()) {
-                let plugin = &self.setup.plugin;
-                tracing::warn!(%plugin, message.id = %claim.message.id, "plugin {plugin}: {warning}");
-            }
+        if logged_warnings.len() < LOGGED_KINDS_MAX && logged_warnings.insert(subject.into()) {
+            let plugin = &self.setup.plugin;
+            tracing::warn!(%plugin, message.id = %claim.message.id, "plugin {plugin}: {warning}");
         }
     }
 

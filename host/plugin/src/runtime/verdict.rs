@@ -52,6 +52,13 @@ pub(crate) struct Observations {
     pub(crate) has_acted: bool,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
+    pub(crate) has_saved_checkpoint: bool,
+    /// The call has used up its budget of requests or bytes.
+    pub(crate) has_reached_limit: bool,
+    /// A target has accepted a write since the last checkpoint.
+    pub(crate) would_repeat_write: bool,
+    /// The SDK has ended the call, because the handler has misused it.
+    pub(crate) is_refused_by_sdk: bool,
     /// Every refusal was caused by this message, so another message would have succeeded.
     pub(crate) message_is_to_blame: bool,
     /// The last network error.
@@ -76,7 +83,13 @@ pub(crate) struct Verdict {
 
 /// Decides the outcome. The reason comes from the host's observations, so a guest cannot forge it.
 pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
+    let is_final = observed.would_repeat_write && is_ended_by_refusal(&ended, observed);
     let mut verdict = classify(ended, observed, limits);
+    if is_final && let (_, Some(error), _) = verdict.outcome.parts() {
+        let error =
+            format!("{error}\nit is not retried, because that would repeat an accepted write");
+        verdict.outcome = Outcome::Refused { reason: Reason::Denied, error };
+    }
     // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated
     // without end.
     if let Outcome::Fault { reason, blame, .. } = &mut verdict.outcome
@@ -86,6 +99,33 @@ pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) ->
         *blame = Blame::Message;
     }
     verdict
+}
+
+/// Returns whether the host or the SDK has ended the call with a refusal that a retry would get too.
+fn is_ended_by_refusal(ended: &CallEnd, observed: &Observations) -> bool {
+    // A call that has saved its progress continues with new budgets in the next attempt.
+    let can_continue = observed.has_saved_checkpoint;
+    let quotes_refusal = |text: &str| {
+        let is_quoted = observed.refusal.as_ref().is_some_and(|refusal| quotes(text, refusal));
+        is_quoted && !(observed.has_reached_limit && can_continue)
+    };
+    match ended {
+        CallEnd::Returned(Err(Failure::Retry(retry))) => {
+            retry.after_ms.is_none() && quotes_refusal(&retry.reason)
+        }
+        CallEnd::Failed(error) => match error.downcast_ref::<Halt>() {
+            Some(Halt::Denied(_)) => true,
+            Some(Halt::OverLimit(_)) => !can_continue,
+            Some(_) => false,
+            None => observed.is_refused_by_sdk || quotes_refusal(&observed.stderr_tail),
+        },
+        _ => false,
+    }
+}
+
+/// Returns whether a guest's text contains an error of the host.
+fn quotes(text: &str, error: &str) -> bool {
+    text.contains(error.strip_prefix("denied: ").unwrap_or(error))
 }
 
 fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
@@ -277,9 +317,7 @@ impl Observations {
     fn with_host_errors(&self, message: &str) -> String {
         let mut text = message.to_string();
         for fact in [&self.refusal, &self.failure].into_iter().flatten() {
-            // The guest may already have quoted the host's error.
-            let known = fact.strip_prefix("denied: ").unwrap_or(fact);
-            if !text.contains(known) {
+            if !quotes(&text, fact) {
                 text = format!("{text} [{fact}]");
             }
         }

@@ -488,6 +488,8 @@ impl Member {
             log,
             transcript: call_report.transcripts.of(self.claim.message.id),
             header_keys: call.header_keys.clone(),
+            lost_keys: call.lost_keys.clone(),
+            failed_write: call.failed_write.clone(),
             had_effects: call.had_effects,
             paced: call.paced,
             ..CallResult::new(outcome)

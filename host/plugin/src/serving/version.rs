@@ -39,6 +39,8 @@ pub(crate) struct Version {
     health: Mutex<Health>,
     /// Set once the version has delivered a message behind a failed one of its key.
     overtaking: OnceLock<problems::Report>,
+    /// Set once it has delivered a message without looking at a failed write.
+    unread_failure: OnceLock<problems::Report>,
 }
 
 /// The calls of a version since it was loaded.
@@ -67,6 +69,7 @@ impl Version {
             proof,
             health: Mutex::default(),
             overtaking: OnceLock::new(),
+            unread_failure: OnceLock::new(),
         }
     }
 
@@ -102,9 +105,21 @@ impl Version {
         let Verdict { outcome, evidence } = verdict;
         if let Outcome::Retry { error, .. }
         | Outcome::Cancel { error }
-        | Outcome::Fault { error, .. } = &outcome
+        | Outcome::Fault { error, .. }
+        | Outcome::Refused { error, .. } = &outcome
         {
             self.stats.set_last_error(error);
+        }
+        if let Some(failed_write) =
+            call.result.failed_write.as_ref().filter(|_| call.has_unread_failure)
+        {
+            self.unread_failure.get_or_init(|| {
+                let problem = format!(
+                    "plugin {} never read a status, and a message was {failed_write}",
+                    self.name
+                );
+                list_problem("unread-failure", problem)
+            });
         }
         match (evidence, outcome) {
             (Evidence::Fault, Outcome::Fault { reason, error, .. }) => {
@@ -183,9 +198,7 @@ impl Version {
         self.overtaking.get_or_init(|| {
             let problem = format!("plugin {} {OVERTAKING}", self.name);
             tracing::warn!(plugin = %self.name, "{problem}");
-            let report = Reports::of_process().add("order");
-            report.set(Some(problem));
-            report
+            list_problem("order", problem)
         });
     }
 
@@ -219,6 +232,12 @@ impl Version {
         }
         health
     }
+}
+
+fn list_problem(kind: &'static str, problem: String) -> problems::Report {
+    let report = Reports::of_process().add(kind);
+    report.set(Some(problem));
+    report
 }
 
 impl Stats {

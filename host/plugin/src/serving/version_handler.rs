@@ -106,8 +106,6 @@ impl VersionHandler {
             }
             Ok(report) => {
                 self.version.usage.record(&claim.message.topic, report.cpu, report.memory);
-                // This warns about idempotency keys that change between attempts.
-                self.version.code.compare_keys(claim, &report.keys, &report.result.outcome);
                 CallResult {
                     outcome: self.version.record(report.verdict(), &report, claim, previous),
                     digest,

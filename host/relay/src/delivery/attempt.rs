@@ -43,7 +43,7 @@ use super::checkpoints::LeasedCheckpoints;
 use super::conclusion::{conclude, log_transition};
 use super::failing_endpoints::{postpone, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
-use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
+use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events, repeated_success};
 use super::result_batch::{CountedIn, PendingResult, Resources, Urgency};
 use super::results::{LINGER, Results};
 use super::runs::Run;
@@ -244,6 +244,13 @@ impl Attempts {
             let error = "the database was unavailable when the attempt was about to start".into();
             return not_called(host_fault(Reason::Interrupted, error));
         }
+        // The handler has succeeded, so it no longer matters whether the message has expired. One
+        // that keeps crashing relays is left to `admit`.
+        if let Some(unpublished) = &previous.carryover.unpublished
+            && claim.lapses < self.max_lapses
+        {
+            return AttemptReport::not_called(repeated_success(unpublished), Some(route));
+        }
         let has_lost_lease = claim.lapses > 0;
         if route.limits.at_most_once && has_lost_lease {
             return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
@@ -292,7 +299,7 @@ impl Attempts {
         // takes a statement, so it is only done if there may be such an event.
         let may_be_dead_lettered = match result.outcome {
             Outcome::Success => false,
-            Outcome::Cancel { .. } => true,
+            Outcome::Cancel { .. } | Outcome::Refused { .. } => true,
             _ => route.policy.is_final(claim.attempt) || result.doubt.is_some(),
         };
         let is_cancelled_by_producer = may_be_dead_lettered
@@ -353,6 +360,7 @@ impl Attempts {
             joining,
             run: None,
             header_keys: leased.previous.carryover.header_keys.clone(),
+            lost_keys: leased.previous.carryover.lost_keys.clone(),
         }
     }
 
@@ -442,6 +450,7 @@ impl Attempts {
             response_excerpt: result.response_excerpt.or(not_sent),
             digest: result.digest,
             clues: result.clues,
+            failed_write: result.failed_write,
         };
 
         let mut settlement = Settlement {
@@ -549,6 +558,9 @@ impl Attempts {
         };
         if !result.header_keys.is_empty() {
             carryover.header_keys = result.header_keys.clone();
+        }
+        if let Some(lost_keys) = &result.lost_keys {
+            carryover.lost_keys = lost_keys.clone();
         }
         let draw_jitter = &*self.draw_jitter;
         let (mut conclusion, would_flood_log) = match (report.held_back, &report.called_plugin) {

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::locked::LockedBacklog;
+use super::publishing::give_up_follow_ups;
 use super::result_batch::{CountedIn, PARTS, ResultBatch};
 use super::writer::Writer;
 
@@ -221,6 +222,7 @@ impl Isolator {
 /// 1. Its follow-ups, which turns the result into a failed attempt.
 /// 2. Its dead-letter events.
 /// 3. Its log and the record of what the attempt sent.
+/// 4. The follow-ups that its row was to keep, which makes it a dead letter.
 ///
 /// If none of these is left, the result is dropped, since another try would be rejected too.
 fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch> {
@@ -240,6 +242,10 @@ fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch>
         settlement.transcript = Default::default();
         settlement.log = None;
         warn!(message.id = %id, "the database rejected the result of message {id}, so its record is left out: {error}");
+        return Some(result);
+    }
+    if settlement.carryover.unpublished.take().is_some() {
+        give_up_follow_ups(settlement, error);
         return Some(result);
     }
     metrics::counter!("outboxd_settles_unknown_total").increment(1);

@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use outboxd_base::plugins::CallResult;
 use outboxd_base::redact;
 use outboxd_core::failure::dead_letter_event;
 use outboxd_core::{
     Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement,
-    Transition, decide, in_doubt,
+    Transition, Unpublished, decide, in_doubt,
 };
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -99,11 +100,15 @@ impl Publishing {
     }
 
     /// Turns a success whose follow-ups the database rejected into a failed attempt, because a
-    /// message must not count as delivered without them. Returns the dead-letter events to publish,
-    /// if any.
+    /// message must not count as delivered without them. A handler's follow-ups stay on its row, so
+    /// that the handler isn't called again. Returns the dead-letter events to publish, if any.
     pub fn fail_attempt(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
         let id = settlement.id;
-        let error = format!("the database refuses its follow-ups: {error}");
+        let mut error = format!("the database refuses its follow-ups: {error}");
+        settlement.carryover.unpublished = take_unpublished(settlement);
+        if settlement.carryover.unpublished.is_some() {
+            error += "; a retry or a redrive publishes them without calling the handler again";
+        }
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
         let fault = match &self.doubt {
             Some(doubt) => in_doubt::outcome(doubt, Some(&error)),
@@ -114,10 +119,45 @@ impl Publishing {
             decide(fault, retry_after, settlement.record.attempt, &self.policy, self.jitter);
         // If the result pauses the message's key (`rest`), the retry may have to wait for that too.
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
-        settlement.follow_ups.clear();
         let Some((claim, topics)) = self.if_dead else { return Vec::new() };
         dead_letter_events(&topics, &claim.message, &settlement.transition)
     }
+}
+
+/// Removes a result's follow-ups, and returns those of its handler. Copies need not be kept, since
+/// the host makes them again.
+fn take_unpublished(settlement: &mut Settlement) -> Option<Box<Unpublished>> {
+    let drafts = settlement.follow_ups.drain(..).filter_map(|follow_up| match follow_up {
+        FollowUp::New(draft) => Some(draft),
+        FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => None,
+    });
+    let unpublished = Unpublished {
+        follow_ups: drafts.collect(),
+        has_checkpoint: settlement.has_checkpoint,
+        failed_write: settlement.record.failed_write.take(),
+    };
+    (!unpublished.follow_ups.is_empty()).then(|| Box::new(unpublished))
+}
+
+/// Returns the result of an attempt that repeats an earlier success, to publish its follow-ups.
+pub fn repeated_success(unpublished: &Unpublished) -> CallResult {
+    let Unpublished { follow_ups, has_checkpoint, failed_write } = unpublished.clone();
+    CallResult {
+        follow_ups: follow_ups.into_iter().map(FollowUp::New).collect(),
+        has_checkpoint,
+        failed_write,
+        ..CallResult::without_call(Outcome::Success)
+    }
+}
+
+/// Dead-letters a message whose row can't hold its follow-ups either. A retry would call its handler
+/// again.
+pub fn give_up_follow_ups(settlement: &mut Settlement, error: &str) {
+    let error = format!(
+        "the database can't store its follow-ups, so a redrive calls the handler again: {error}"
+    );
+    tracing::warn!(message.id = %settlement.id, "message {} is dead: {error}", settlement.id);
+    settlement.transition = Transition::Dead { reason: Reason::Denied, error };
 }
 
 /// Builds the events for these topics if the transition dead-letters the message.

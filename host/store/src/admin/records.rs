@@ -62,6 +62,10 @@ pub trait OutboxRecords: Send + Sync {
     /// because that dead letter would block the key.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, OutboxError>;
 
+    /// Deletes the follow-ups that these dead letters have kept, so that a redrive calls their
+    /// handlers again.
+    async fn drop_follow_ups(&self, ids: &[MessageId]) -> Result<(), OutboxError>;
+
     /// Writes an entry to the audit log, with the database's time. A second call with the same ID
     /// only updates `changed`.
     async fn keep(&self, intervention: &Intervention) -> Result<(), OutboxError>;

@@ -69,6 +69,11 @@ impl<D: Database> OutboxRecords for D {
         Ok(self.change_messages(query!(self.sql().undo_redrive, ids)).await?)
     }
 
+    async fn drop_follow_ups(&self, ids: &[MessageId]) -> Result<(), OutboxError> {
+        self.change_messages(query!(self.sql().drop_follow_ups, ids)).await?;
+        Ok(())
+    }
+
     /// Writes an entry to the audit log.
     async fn keep(&self, entry: &Intervention) -> Result<(), OutboxError> {
         self.execute(audit_query(self, entry)).await?;

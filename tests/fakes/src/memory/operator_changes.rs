@@ -42,6 +42,7 @@ impl OutboxChanges for MemoryStore {
                     self.table().rows.get_mut(&id).filter(|row| row.state == State::Dead)
                 {
                     row.payload = payload.into();
+                    row.carryover.unpublished = None;
                 }
                 self.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO).await?
                     > 0

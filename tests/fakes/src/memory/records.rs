@@ -123,6 +123,16 @@ impl OutboxRecords for MemoryStore {
         Ok(self.table().rows.get(&id).and_then(|row| row.checkpoint.clone()))
     }
 
+    async fn drop_follow_ups(&self, ids: &[MessageId]) -> Result<(), OutboxError> {
+        let table = &mut *self.table();
+        for id in ids {
+            if let Some(row) = table.rows.get_mut(id).filter(|row| row.state == State::Dead) {
+                row.carryover.unpublished = None;
+            }
+        }
+        Ok(())
+    }
+
     /// Undoes a redrive: dead-letters the messages again, unless they have had an attempt since.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, OutboxError> {
         let table = &mut *self.table();

@@ -48,7 +48,10 @@ impl OutboxReplay for MemoryStore {
             };
             if row.state == State::Delivered {
                 row.checkpoint = None;
+                row.reason = None;
+                row.last_error = None;
             }
+            row.carryover.unpublished = None;
             if message.frees_dedup_key {
                 row.dedup_key = None;
             }

@@ -24,8 +24,8 @@ set state = ?3,
         case
             when ?9 and json_contains_path(history, 'one', concat('$[', greatest(json_length(history), 1) - 1, '].carryover.held_back'))
                 then json_remove(history, concat('$[', json_length(history) - 1, ']'))
-            when json_length(history) < 20 then history
-            else json_remove(history, '$[0]')
+            when json_length(history) < 20 then {history_without_follow_ups}
+            else json_remove({history_without_follow_ups}, '$[0]')
         end,
         '$',
         json_set(

@@ -1,5 +1,6 @@
 -- Replaces a dead letter's payload: ?1 ID, ?2 JSON.
 update {table}
-set payload = convert(?2 using utf8mb4)
+set payload = convert(?2 using utf8mb4),
+    history = {history_without_follow_ups}
 where id = ?1
     and state = 'dead'

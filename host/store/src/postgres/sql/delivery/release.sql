@@ -16,8 +16,8 @@ set state = 'pending',
     last_error = s.error,
     history = case
             when m.history -> -1 -> 'carryover' -> 'held_back' = s.entry::jsonb -> 'carryover' -> 'held_back' then m.history - (-1)
-            when jsonb_array_length(m.history) < 20 then m.history
-            else m.history - 0
+            when jsonb_array_length(m.history) < 20 then {history_without_follow_ups}
+            else {history_without_follow_ups} - 0
         end
         || jsonb_build_array(s.entry::jsonb || jsonb_build_object('at_ms', (extract(epoch from now()) * 1000)::bigint))
 from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])

@@ -1,7 +1,10 @@
 -- The history of message m with the entry of result s appended. $7 has the entries of all results.
 -- Most entries of a batch are equal, so each distinct one is parsed once. Parsing one per row would
 -- take a third of a settle.
-case when jsonb_array_length(m.history) < 20 then m.history else m.history - 0 end || (
+case
+    when jsonb_array_length(m.history) < 20 then {history_without_follow_ups}
+    else {history_without_follow_ups} - 0
+end || (
     (
         select jsonb_object_agg(e.entry, jsonb_build_array(e.entry::jsonb || clock.at))
         from (select distinct unnest($7::text[]) collate "C" as entry) as e,

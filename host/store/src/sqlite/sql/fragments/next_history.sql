@@ -4,8 +4,8 @@ json_insert(
     case
         when m.reason = 'overload' and m.history ->> '$[#-1].carryover.held_back' and s.value ->> '$.entry.carryover.held_back'
             then json_remove(m.history, '$[#-1]')
-        when json_array_length(m.history) < 20 then m.history
-        else json_remove(m.history, '$[0]')
+        when json_array_length(m.history) < 20 then {history_without_follow_ups}
+        else json_remove({history_without_follow_ups}, '$[0]')
     end,
     '$[#]',
     json_set(s.value -> 'entry', '$.at_ms', {now})

@@ -1,0 +1,6 @@
+-- Deletes the follow-ups that dead letters have kept, so that their handlers are called again:
+-- ?1 IDs.
+update {table}
+set history = {history_without_follow_ups}
+where id in (select value from json_each(?1))
+    and +state = 'dead'

@@ -13,8 +13,11 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 export interface MessageOptions {
   /** Messages of one topic and key belong to one target: an endpoint, a tenant, an aggregate. */
   key?: string | undefined;
-  /** Strings that are passed to the plugin, as an object, a `Map` or `Headers`. */
-  headers?: Readonly<Record<string, string>> | (Iterable<[string, string]> & { get(name: string): unknown }) | undefined;
+  /** Strings that are passed to the plugin, as an object, a `Map` or `Headers`. One without a value is left out. */
+  headers?:
+    | Readonly<Record<string, string | null | undefined>>
+    | (Iterable<[string, string]> & { get(name: string): unknown })
+    | undefined;
   /** The message is due this long after its transaction began. Milliseconds. */
   delayMs?: number | undefined;
   /** The message is dead, reason `expired`, if it is not delivered this long after its transaction began. Milliseconds. */
@@ -69,8 +72,8 @@ export function checked(message: NewMessage, id: string, payloadMax: number, enc
     payload: isBinary ? encodeBinary(message.payload, payloadMax) : payloadText(message.payload, payloadMax, encode),
     headers,
     dedup_key: message.dedupKey == null ? null : checkText('dedup key', message.dedupKey),
-    delay_ms: milliseconds('delayMs', message.delayMs) ?? 0,
-    expires_ms: milliseconds('expiresMs', message.expiresMs),
+    delay_ms: timeUntil('delayMs', message.delayMs) ?? 0,
+    expires_ms: timeUntil('expiresMs', message.expiresMs),
     ...(message.tenant != null && { tenant: checkTenant(message) }),
   };
 }
@@ -95,6 +98,7 @@ export function checkHeaders(headers: object): Record<string, string> {
   }
   const entries = new Map<string, string>();
   for (const [name, value] of isCollection ? (headers as Iterable<[string, unknown]>) : Object.entries(headers)) {
+    if (value == null) continue;
     checkText('name of a header', name);
     if (entries.has(name)) throw new Invalid(`the header ${JSON.stringify(name)} has several values; join them into one`);
     entries.set(name, checkText(`header ${JSON.stringify(name)}`, value, false));
@@ -115,6 +119,11 @@ export function checkId(id: unknown): string {
     throw new Invalid(`the id ${typeof id === 'string' ? JSON.stringify(id) : `is ${kind(id)} and`} is not a valid UUID`);
   }
   return id.toLowerCase();
+}
+
+/** The time until a moment that has just passed is negative, and counts as zero. */
+function timeUntil(field: string, ms: unknown): number | null {
+  return milliseconds(field, typeof ms === 'number' ? Math.max(ms, 0) : ms);
 }
 
 export function milliseconds(field: string, ms: unknown): number | null {

@@ -132,9 +132,10 @@ function advice(value: unknown): string {
   return builtinType(value) === 'Promise' ? 'await it' : 'convert it to plain data';
 }
 
+/** Whether a string is an encoded object, or an array of those. Other text, such as the comment `[1]`, is data. */
 function isEncoded(text: string): boolean {
   try {
-    return /^\s*[[{]/.test(text) && JSON.parse(text) !== null;
+    return /^\s*(\[\s*)?\{/.test(text) && [JSON.parse(text)].flat().every((each) => builtinType(each) === 'Object');
   } catch {
     return false;
   }

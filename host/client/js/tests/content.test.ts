@@ -38,6 +38,9 @@ const PAYLOADS: [payload: unknown, json: string][] = [
   [{ at: new Date('2030-01-02T03:04:05.678+01:00') }, '{"at":"2030-01-02T02:04:05.678Z"}'],
   ['[not JSON', '"[not JSON"'],
   ['42', '"42"'],
+  ['[1]', '"[1]"'],
+  ['[]', '"[]"'],
+  ['[{}, 1]', '"[{}, 1]"'],
   [[1, undefined], '[1,null]'],
 ];
 
@@ -53,6 +56,7 @@ for (const [payload, json] of PAYLOADS) {
 
 const REFUSED: [payload: unknown, error: RegExp][] = [
   ['{"a":1}', /a string that contains JSON, and would be encoded twice; pass the value/],
+  [' [ {"a":1}, {} ]', /would be encoded twice/],
   [{ user: Promise.resolve() }, /the field "user" is of type Promise, and would be written as {}; await it$/],
   [{ pattern: /a/ }, /"pattern" is of type RegExp, and would be written as {}; convert it to plain data$/],
   [{ keys: new Map().keys() }, /"keys" is of type .*, and would be written as {}/],
@@ -120,6 +124,15 @@ test('headers may be a Map or Headers', () => {
     rows.map((row) => row.headers),
     [{ tenant: 'a' }, { tenant: 'b' }],
   );
+});
+
+test('a header without a value is left out, and a time that has passed is now', () => {
+  const { database, rows } = recorder();
+
+  publish(database, 'orders.created', 1, { headers: { a: 'b', traceparent: undefined }, delayMs: -5, expiresMs: -1 });
+
+  assert.partialDeepStrictEqual(rows[0], { delay_ms: 0, expires_ms: 0 });
+  assert.deepEqual(rows[0]?.headers, { a: 'b' });
 });
 
 test('an unknown option is refused', () => {

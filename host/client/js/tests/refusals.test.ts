@@ -105,7 +105,6 @@ const MESSAGES: [fields: { topic?: unknown; payload?: unknown } & Record<string,
   ],
   [{ delayMs: '5' }, 'delayMs is of type string; pass a number of milliseconds'],
   [{ delayMs: Number.NaN }, 'delayMs is NaN; pass a number of milliseconds'],
-  [{ expiresMs: -1 }, 'expiresMs is negative: -1'],
   [{ id: '7' }, 'the id "7" is not a valid UUID'],
   [
     { table: 'outbox; drop table orders' },

@@ -29,8 +29,8 @@ class NewMessage:
     _: KW_ONLY
     key: str | None = None
     """Messages of one topic and key belong to one target: an endpoint, a tenant, an aggregate."""
-    headers: Mapping[str, str] | None = None
-    """Texts that are handed to the plugin."""
+    headers: Mapping[str, str | None] | None = None
+    """Strings that are passed to the plugin. One without a value is left out."""
     delay: timedelta | None = None
     """The message is due this long after its transaction began."""
     expires: timedelta | None = None
@@ -52,6 +52,7 @@ def checked(message: NewMessage, id: UUID, payload_max: int, default: Default | 
     headers = message.headers or {}
     if not isinstance(headers, Mapping):
         raise Invalid(f"the headers are {_kind(headers)}; pass a dict of texts")
+    headers = {name: value for name, value in headers.items() if value is not None}
     for name, value in headers.items():
         check_text("name of a header", name)
         check_text(f"header {quoted(name)}", value, shown=False)
@@ -66,8 +67,8 @@ def checked(message: NewMessage, id: UUID, payload_max: int, default: Default | 
         "payload": _payload(message, payload_max, default),
         "headers": dict(headers),
         "dedup_key": None if message.dedup_key is None else check_text("dedup key", message.dedup_key),
-        "delay_ms": milliseconds("delay", message.delay) or 0,
-        "expires_ms": milliseconds("expires", message.expires),
+        "delay_ms": _time_until("delay", message.delay) or 0,
+        "expires_ms": _time_until("expires", message.expires),
         **({} if message.tenant is None else {"tenant": _tenant(message)}),
     }
 
@@ -101,6 +102,11 @@ def check_text(field: str, text: object, *, shown: bool = True) -> str:
         return text.encode().decode()
     except UnicodeEncodeError:
         raise Invalid(f"{what} contains half a character (a lone surrogate)") from None
+
+
+def _time_until(field: str, duration: timedelta | None) -> int | None:
+    """The time until a moment that has just passed is negative, and counts as zero."""
+    return milliseconds(field, max(duration, timedelta(0)) if isinstance(duration, timedelta) else duration)
 
 
 def milliseconds(field: str, duration: timedelta | None) -> int | None:

@@ -11,11 +11,12 @@ from .errors import Invalid
 def payload_text(payload: object, payload_max: int, default: Default | None = None) -> str:
     """The payload as JSON text of at most `payload_max` bytes."""
     try:
-        if isinstance(payload, bytes):
-            text = payload.decode()
+        if isinstance(payload, bytes | bytearray | memoryview):
+            text = bytes(payload).decode()
             json.loads(text, parse_constant=_no_number, parse_int=str, parse_float=str)
         else:
-            text = _dumps(payload, default)
+            # A lone surrogate, which a request's JSON may contain, can only be written as an escape.
+            text = _dumps(payload, default).encode(errors="backslashreplace").decode()
             json.loads(text, object_pairs_hook=check_keys, parse_int=str, parse_float=str)
         size = len(text.encode())
     except UnicodeDecodeError as error:
@@ -25,7 +26,7 @@ def payload_text(payload: object, payload_max: int, default: Default | None = No
     except RecursionError as error:
         raise Invalid("the payload is not JSON that can be read: it is nested too deeply") from error
     check_size(size, payload_max)
-    if isinstance(payload, str) and _is_object_or_array(payload):
+    if isinstance(payload, str) and _is_encoded(payload):
         raise Invalid(
             "the payload is a str that contains JSON, and would be encoded twice; "
             "pass the value itself, or json.dumps(payload).encode() if you mean a string"
@@ -53,8 +54,10 @@ def _no_number(constant: str) -> NoReturn:
     raise ValueError(f"{constant} is not a valid JSON number")
 
 
-def _is_object_or_array(text: str) -> bool:
+def _is_encoded(text: str) -> bool:
+    """Whether a string is an encoded object, or an array of those. Other text, such as the comment `[1]`, is data."""
     try:
-        return text.lstrip().startswith(("{", "[")) and json.loads(text, parse_int=str) is not None
+        value = json.loads(text, parse_int=str)
     except ValueError, RecursionError:
         return False
+    return all(isinstance(each, dict) for each in (value if value and isinstance(value, list) else [value]))

@@ -33,14 +33,28 @@ def stored(connection: sqlite3.Connection, payload: object, **options: Any) -> s
     return connection.execute("select payload from outbox where id = ?", [str(published.id)]).fetchone()[0]
 
 
-def test_a_str_that_contains_json_is_refused_unless_it_is_encoded(connection: sqlite3.Connection) -> None:
+@pytest.mark.parametrize("text", ['{"order": 7}', ' [ {"order": 7}, {} ]'])
+def test_a_str_that_contains_objects_is_refused_unless_it_is_encoded(connection: sqlite3.Connection, text: str) -> None:
     with pytest.raises(Invalid, match="would be encoded twice"):
-        stored(connection, '{"order": 7}')
+        stored(connection, text)
 
-    assert stored(connection, b'"[7]"') == '"[7]"'
+    assert stored(connection, b'"{}"') == stored(connection, bytearray(b'"{}"')) == '"{}"'
 
 
-@pytest.mark.parametrize("text", ["7", "null", "[urgent] call back", "{name}", ""])
+def test_half_a_character_is_escaped(connection: sqlite3.Connection) -> None:
+    assert stored(connection, ["é\ud83d"]) == r'["é\ud83d"]'
+
+
+def test_a_header_without_a_value_is_left_out_and_a_time_that_has_passed_is_now(connection: sqlite3.Connection) -> None:
+    passed = timedelta(seconds=-1)
+
+    published = publish(connection, "orders.created", 1, headers={"a": "b", "trace": None}, delay=passed, expires=passed)
+
+    [[headers]] = connection.execute("select headers from outbox where id = ?", [str(published.id)])
+    assert json.loads(headers) == {"a": "b"}
+
+
+@pytest.mark.parametrize("text", ["7", "null", "[urgent] call back", "{name}", "", "[1]", "[]", "[{}, 1]"])
 def test_an_ordinary_str_is_a_json_string(connection: sqlite3.Connection, text: str) -> None:
     assert stored(connection, text) == f'"{text}"'
 

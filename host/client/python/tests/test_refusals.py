@@ -217,7 +217,6 @@ for _ in range(100_000):
             "the payload has 16 bytes, more than the 15 that are allowed; store the data elsewhere and publish a reference to it",
         ),
         ({"delay": 5}, "delay is of type int; pass a timedelta, as in delay=timedelta(seconds=5)"),
-        ({"expires": timedelta(seconds=-1)}, "expires is negative: -1.0 seconds"),
         ({"id": "7"}, "the id is of type str; pass a uuid.UUID"),
         (
             {"table": "outbox; drop table orders"},

@@ -38,7 +38,7 @@ declare module 'outboxd' {
 
   export type Headers = Record<string, string>;
 
-  /** A time with a unit, such as `'500ms'`, `'30s'`, `'5m'`, `'1h 30m'` or `'2d'`, or a number of milliseconds. */
+  /** A time with a unit, such as `'500ms'`, `'30s'`, `'5m'`, `'1h 30m'` or `'2d'`, or milliseconds. A retry ignores a number below 1000. */
   export type Delay = string | number;
 
   /** What `retry` and `cancel` return. Throw it. */
@@ -227,7 +227,7 @@ declare module 'outboxd/testing' {
     confirms?: { error?: 'denied' | 'refused' | 'unavailable' | 'unknown' }[];
     /** The checkpoint of an earlier attempt. */
     saved?: unknown;
-    /** The manifest's `[warnings]`. With `false`, a failed last write or a reused idempotency key doesn't fail the attempt. */
+    /** The manifest's `[warnings]`. With `false`, a failure that the handler has seen or a reused idempotency key doesn't fail the attempt. */
     warnings?: { unhandled_failure?: boolean; idempotency_key?: boolean };
     /** Has no effect. */
     defaults?: '0.7';
@@ -297,9 +297,9 @@ declare module '*.xml' {
   export default text;
 }
 
-// The interfaces of the plugin contract, for what `outboxd` does not cover.
+// The interfaces of the plugin contract, for what `outboxd` does not cover. Import any version from 1.0.0 to 1.3.0.
 
-declare module 'outboxd:plugin/context@1.3.0' {
+declare module 'outboxd:plugin/context@1.*' {
   /** The number of the last attempt, or `undefined` if there is no limit. */
   export function maxAttempts(): number | undefined;
   /** Milliseconds until the host ends this call. */
@@ -315,7 +315,7 @@ declare module 'outboxd:plugin/context@1.3.0' {
   export function saved(): Uint8Array | undefined;
 }
 
-declare module 'outboxd:plugin/brokers@1.3.0' {
+declare module 'outboxd:plugin/brokers@1.*' {
   export interface Outgoing {
     destination: string;
     key?: string;
@@ -330,7 +330,7 @@ declare module 'outboxd:plugin/brokers@1.3.0' {
   export function protocolOf(broker: string): 'kafka' | 'amqp' | 'nats' | 'redis' | undefined;
 }
 
-declare module 'outboxd:plugin/outbox@1.3.0' {
+declare module 'outboxd:plugin/outbox@1.*' {
   export interface NewMessage {
     topic: string;
     key?: string;
@@ -341,7 +341,7 @@ declare module 'outboxd:plugin/outbox@1.3.0' {
   export function publish(message: NewMessage): void;
 }
 
-declare module 'outboxd:plugin/secrets@1.3.0' {
+declare module 'outboxd:plugin/secrets@1.*' {
   /** Throws `unavailable` or `wrong-kind`. */
   export function hmacSha256(secret: string, data: Uint8Array): Uint8Array;
   export function ed25519(secret: string, data: Uint8Array): Uint8Array;
@@ -349,7 +349,7 @@ declare module 'outboxd:plugin/secrets@1.3.0' {
   export function sign(secret: string, algorithm: import('outboxd').JwtOptions['algorithm'], data: Uint8Array): Uint8Array;
 }
 
-declare module 'outboxd:plugin/http@1.3.0' {
+declare module 'outboxd:plugin/http@1.*' {
   export interface Request {
     method: string;
     url: string;
@@ -364,47 +364,6 @@ declare module 'outboxd:plugin/http@1.3.0' {
     body: Uint8Array;
   }
   export function send(request: Request): Response;
-}
-
-// The names of earlier versions of the contract work too.
-declare module 'outboxd:plugin/brokers@1.2.0' {
-  export * from 'outboxd:plugin/brokers@1.3.0';
-}
-declare module 'outboxd:plugin/context@1.2.0' {
-  export * from 'outboxd:plugin/context@1.3.0';
-}
-declare module 'outboxd:plugin/http@1.2.0' {
-  export * from 'outboxd:plugin/http@1.3.0';
-}
-declare module 'outboxd:plugin/outbox@1.2.0' {
-  export * from 'outboxd:plugin/outbox@1.3.0';
-}
-declare module 'outboxd:plugin/secrets@1.2.0' {
-  export * from 'outboxd:plugin/secrets@1.3.0';
-}
-declare module 'outboxd:plugin/brokers@1.1.0' {
-  export * from 'outboxd:plugin/brokers@1.3.0';
-}
-declare module 'outboxd:plugin/context@1.1.0' {
-  export * from 'outboxd:plugin/context@1.3.0';
-}
-declare module 'outboxd:plugin/http@1.1.0' {
-  export * from 'outboxd:plugin/http@1.3.0';
-}
-declare module 'outboxd:plugin/outbox@1.1.0' {
-  export * from 'outboxd:plugin/outbox@1.3.0';
-}
-declare module 'outboxd:plugin/secrets@1.1.0' {
-  export * from 'outboxd:plugin/secrets@1.3.0';
-}
-declare module 'outboxd:plugin/context@1.0.0' {
-  export * from 'outboxd:plugin/context@1.3.0';
-}
-declare module 'outboxd:plugin/http@1.0.0' {
-  export * from 'outboxd:plugin/http@1.3.0';
-}
-declare module 'outboxd:plugin/secrets@1.0.0' {
-  export * from 'outboxd:plugin/secrets@1.3.0';
 }
 
 declare module 'wasi:config/store@0.2.0-rc.1' {

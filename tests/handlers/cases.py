@@ -24,7 +24,8 @@ export const handle = (message) => cases[message.key](message, jsonOf(message), 
 export const handleBatch = (messages) => cases[messages[0].key](messages, undefined, setting('url'));
 const cases = {};
 """
-PYTHON_START = """import asyncio, http.client, json, os, pathlib, urllib.request, httpx, requests, urllib3
+PYTHON_START = """import asyncio, decimal, enum, http.client, json, os, pathlib, urllib.request, xmlrpc.client
+import httpx, requests, urllib3
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 from outboxd import *
@@ -55,6 +56,8 @@ class Case:
     fault: str = ""
     retry: str = ""
     cancel: str = ""
+    # Whether a fault makes the message a dead letter at once.
+    is_final: bool = False
     # Whether a fault must name a line of the case.
     has_line: bool = True
     # A part of the warning, a part of the log, and the last request's body.
@@ -63,7 +66,7 @@ class Case:
     sends: Any = None
     # A part of a warning that the fake host lacks.
     relay_warns: str = ""
-    # The delay of the retry, or of the last follow-up.
+    # The delay of the retry, or of the last follow-up. Zero stands for none.
     delay_ms: int | None = None
     # The last broker message's key and headers.
     record: Any = None

@@ -20,6 +20,7 @@ SETUPS = {
     "python": ("py", ".venv/bin/pytest test_cases.py", "./build", "orders.wasm"),
 }
 TEST_CASES_MAX = 100
+FINAL = "it is not retried"
 LINE = re.compile(r'\.(?:js:|py:|py", line )(\d+)')
 
 
@@ -77,15 +78,21 @@ def expectations(case: Case, fake: Any, lines: range, language: str) -> dict[str
         }
     elif fake:
         expected |= {key: fake.get(key) for key in ("after_ms", "requests", "sends", "published", "saved")}
-        # These depend on the interpreter's version and on the connection.
         for request in fake["requests"]:
+            # A test case compares a string with the body's text.
+            if isinstance(request["body"], str) and "json" in request["headers"].get("content-type", "").lower():
+                request["body"] = json.dumps(request["body"])
+            # These depend on the interpreter's version and on the connection.
             for name in "accept-encoding", "connection", "content-length", "host", "user-agent":
                 request["headers"].pop(name, None)
+    named = {case.name: expected}
+    if case.is_final:
+        named[f"{case.name}.final"] = {"outcome": "fault", "error": FINAL}
     if not (case.fault and case.has_line):
-        return {case.name: expected}
+        return named
     found = fake and LINE.search(fake.get("error") or "")
     place = found[0] if found else f".{language}:{lines[-1]}"
-    return {case.name: expected, f"{case.name}.line": {"outcome": "fault", "error": place}}
+    return named | {f"{case.name}.line": {"outcome": "fault", "error": place}}
 
 
 @pytest.fixture
@@ -108,14 +115,15 @@ def test_the_fake_host_gives_the_expected_result(results: Results, case: Case) -
     fake = results.fake[case.name]
     error = fake.get("error") or ""
     assert fake["outcome"] == case.outcome and case.error in error, error
+    assert (FINAL in error) == case.is_final, error
     if case.fault and case.has_line:
         assert int(LINE.findall(error)[0]) in results.lines[case.name], error
     assert bool(fake["warnings"]) == bool(case.warns) and case.warns in "".join(fake["warnings"])
     assert case.logs in "".join(fake["logs"])
     assert case.sends is None or fake["requests"][-1]["body"] == case.sends
-    assert case.delay_ms in (None, fake["published"][-1]["delay_ms"] if fake["published"] else fake.get("after_ms"))
+    assert case.delay_ms in (None, fake["published"][-1]["delay_ms"] if fake["published"] else fake.get("after_ms") or 0)
     assert case.record is None or [fake["sends"][-1]["key"], fake["sends"][-1]["headers"]] == case.record
-    assert fake["throttled"] == case.name.startswith("throttled")
+    assert fake["throttled"] == ("throttl" in case.name)
 
 
 def test_the_sandbox_agrees(results: Results, case: Case) -> None:

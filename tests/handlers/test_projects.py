@@ -75,6 +75,15 @@ def test_a_second_parameter_is_pointed_to_setting(tmp_path: Path) -> None:
     assert_passes(tmp_path / "orders.js", hint={"expect": {"outcome": "fault", "error": "import setting"}})
 
 
+def test_an_interval_of_the_top_level_sends_its_buffer(tmp_path: Path) -> None:
+    (tmp_path / "orders.js").write_text(f"""const queue = [];
+        setInterval(() => queue.length > 0 && fetch('{ORIGIN}/', {{ method: 'POST', body: queue.pop() }}), 10_000).unref();
+        export const handle = () => void queue.push('signup');""")
+    expected = {"outcome": "success", "requests": [{"method": "POST", "url": f"{ORIGIN}/", "body": "signup"}]}
+
+    assert_passes(tmp_path / "orders.js", sends={"replies": [{}], "expect": expected})
+
+
 def test_zod_names_the_invalid_field(tmp_path: Path) -> None:
     folder = new_project(tmp_path, "ts")
     (folder / "plugin.ts").write_text(blocks("handlers/javascript.md", "ts")[0])

@@ -1,7 +1,7 @@
 // Turns what `handleBatch` returned or threw into one outcome for each message.
 import type { Ending } from './event_loop.ts';
-import { host } from './host.ts';
-import { thrownText, valueText } from './mistakes.ts';
+import { refuse } from './host.ts';
+import { exitFor, thrownText, valueText } from './mistakes.ts';
 import type { ContractFailure } from './sdk/failures.ts';
 import { failureOf, retry } from './sdk/failures.ts';
 
@@ -15,20 +15,20 @@ export function outcomesOf(ending: Ending, count: number): Outcome[] {
   if ('error' in ending) return forAll(thrown(ending.error), count);
   const { returned } = ending;
   if (!Array.isArray(returned)) return forAll(outcomeOf(returned, ''), count);
-  if (returned.length !== count) host.exit(`handleBatch returned ${returned.length} outcomes for a batch of ${count}: ${ADVICE}`);
+  if (returned.length !== count) refuse(`handleBatch returned ${returned.length} outcomes for a batch of ${count}: ${ADVICE}`);
   const entries = Array.from(returned, entryOf);
   // An unexpected error normally ends the call. If some messages were delivered, that would send them again, so it becomes a
   // retry.
   const hasDelivered = entries.some((entry) => entry === undefined);
   return entries.map((entry) => {
-    if (typeof entry !== 'string') return entry;
-    return hasDelivered ? failureOf(retry(entry)) : host.exit(entry);
+    if (!entry || 'tag' in entry) return entry;
+    return hasDelivered ? failureOf(retry(thrownText(entry.error, 'handleBatch'))) : thrown(entry.error);
   });
 }
 
-/** Returns one message's outcome, or the text of its unexpected error. The entry may come from `Promise.allSettled`. */
-function entryOf(entry: unknown): Outcome | string {
-  const failed = (error: unknown) => failureOf(error) ?? thrownText(error, 'handleBatch');
+/** Returns one message's outcome, or its unexpected error. The entry may come from `Promise.allSettled`. */
+function entryOf(entry: unknown): Outcome | { error: unknown } {
+  const failed = (error: unknown) => failureOf(error) ?? { error };
   const settled = Object(entry);
   if (settled.status === 'rejected') return failed(settled.reason);
   const value = settled.status === 'fulfilled' && 'value' in settled ? settled.value : entry;
@@ -41,12 +41,12 @@ function forAll(outcome: Outcome, count: number): Outcome[] {
 }
 
 function thrown(error: unknown): ContractFailure {
-  return failureOf(error) ?? host.exit(thrownText(error, 'handleBatch'));
+  return failureOf(error) ?? exitFor(error, 'handleBatch');
 }
 
 function outcomeOf(value: unknown, where: string): Outcome {
   if (value === undefined || value === null) return undefined;
   if (value instanceof Error) return thrown(value);
   const advice = value instanceof Promise ? 'pass the array to Promise.allSettled' : ADVICE;
-  return failureOf(value) ?? host.exit(`handleBatch returned ${where}${valueText(value)}: ${advice}`);
+  return failureOf(value) ?? refuse(`handleBatch returned ${where}${valueText(value)}: ${advice}`);
 }

@@ -1,8 +1,9 @@
 // Compiles a source file or a bundle to bytecode, or reports the position of its error.
 
+import { findConditions } from './conditions.ts';
 import { DATA_FILE, dataModule, withoutAttributes } from './data_files.ts';
-import type { Fates } from './discards.ts';
-import { findFates } from './discards.ts';
+import type { Chain } from './discards.ts';
+import { findDiscards } from './discards.ts';
 import { host } from './host.ts';
 import type { SourceMap } from './source_maps.ts';
 import { compilePlaces, ownSources } from './source_maps.ts';
@@ -19,7 +20,8 @@ export interface Rejection {
 
 /** Facts about the sources that the runtime needs later, when it only has their bytecode. */
 export interface Findings {
-  fates?: Fates;
+  discarded: Chain[];
+  conditions: ReturnType<typeof findConditions>;
   formatsDates: boolean;
   formatsNumbers: boolean;
 }
@@ -61,11 +63,13 @@ export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, ma
   // A broken script that merely lies in the plugin folder is not an error.
   if (!Array.isArray(modules)) return EXPORTS_HANDLE.test(source) ? modules : {};
   const findings: Findings = {
-    fates: findFates(own),
+    discarded: findDiscards(own),
+    conditions: findConditions(own),
     formatsDates: scripts.some(({ text }) => text.includes('DateTimeFormat')),
     formatsNumbers: own.some(([, text]) => text.includes('NumberFormat')),
   };
-  const hasFindings = findings.fates || findings.formatsDates || findings.formatsNumbers;
+  const hasFindings =
+    findings.discarded.length + findings.conditions.length > 0 || findings.formatsDates || findings.formatsNumbers;
   return { parts: [places, encode(hasFindings ? JSON.stringify(findings) : ''), ...modules] };
 }
 

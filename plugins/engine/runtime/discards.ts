@@ -1,9 +1,9 @@
-// Finds the calls of `retry` and `cancel` whose result the source discards or throws.
+// Finds the calls of `retry` and `cancel` whose result the source discards.
 //
-// A handler that writes `retry(…)` without `throw`, or catches its own failure, would have its message count as delivered. At run
-// time, that looks the same as a failure that was created and then not needed. So this file scans the tokens at compile time for
-// each call's *fate*: whether its result is used, discarded or thrown. After a delivery, outcomes.ts compares the stack traces of
-// the failures that were created with these calls. Whatever the scan doesn't understand counts as a use.
+// A handler that writes `retry(…)` without `throw` would have its message count as delivered. At run time, that looks the same as
+// a failure that was created and then not needed. So this file scans the tokens at compile time for each call's *fate*: whether its
+// result is used or discarded. After a delivery, outcomes.ts compares the stack traces of the failures that were created with these
+// calls. Whatever the scan doesn't understand counts as a use.
 import type { Token } from './tokens.ts';
 import { canEnd, isWord, tokensOf } from './tokens.ts';
 
@@ -16,10 +16,8 @@ export interface Lines {
 /** A call that creates a failure, followed by its callers. The fate applies only if a stack trace matches all of them. */
 export type Chain = Lines[];
 
-export type Fates = Record<'discarded' | 'thrown', Chain[]>;
-
 /** What becomes of an expression's value. */
-type Fate = 'used' | keyof Fates | { returnedBy: string };
+type Fate = 'used' | 'discarded' | { returnedBy: string };
 
 /** A call of a function, or its use as a callback. */
 interface Mention extends Lines {
@@ -28,23 +26,16 @@ interface Mention extends Lines {
 
 const CREATORS = ['retry', 'throttled', 'cancel', 'sendAllToBroker'];
 const NOT_THROWN = /(?<!\bthrow )\b(retry|throttled|cancel|sendAllToBroker)\s*([()]|as\b)/;
-const MAY_CATCH = /\b(catch|finally|allSettled)\b/;
 const INFIX = /^(as|in|instanceof|of|satisfies)$/;
 const CONTROL = /^(await|catch|for|if|switch|while)$/;
 const DROPS_RESULTS = /^(forEach|finally|queueMicrotask|setImmediate|setInterval|setTimeout)$/;
 const KEEPS_RESULTS = /^(catch|flatMap|map|then)$/;
 const CALLERS_MAX = 4;
-/** A longer file is a bundle of libraries, which would take seconds to search. */
-const SOURCE_LENGTH_MAX = 256 << 10;
 
 /** `sources` has the plugin's own files by name. */
-export function findFates(sources: [string, string][]): Fates | undefined {
-  const searched = sources.filter(([, text]) => text.length <= SOURCE_LENGTH_MAX);
-  const has = (pattern: RegExp): boolean => searched.some(([, text]) => pattern.test(text));
-  if (!has(MAY_CATCH) && !has(NOT_THROWN)) return undefined;
-  const files = searched.map(([name, text]) => new File(name, text));
-  // `Promise.any` drops failures on purpose.
-  const maySwallow = has(MAY_CATCH) && !files.some((file) => file.usesPromiseAny());
+export function findDiscards(sources: [string, string][]): Chain[] {
+  if (!sources.some(([, text]) => NOT_THROWN.test(text))) return [];
+  const files = sources.map(([name, text]) => new File(name, text));
   const known = new Map<string, Mention[]>();
 
   function mentionsOf(name: string): Mention[] {
@@ -55,11 +46,11 @@ export function findFates(sources: [string, string][]): Fates | undefined {
   }
 
   /**
-   * Returns the chains that start at these calls and have the wanted fate. A stack trace can't tell two calls on one line apart,
-   * so a line counts only if all its calls have that fate.
+   * Returns the chains that start at these calls and discard their result. A stack trace can't tell two calls on one line apart,
+   * so a line counts only if all its calls do that.
    */
-  function chainsOf(mentions: Mention[], wanted: keyof Fates, depth: number): Chain[] {
-    const callers = mentions.map(({ fate }) => callersOf(fate, wanted, depth));
+  function chainsOf(mentions: Mention[], depth: number): Chain[] {
+    const callers = mentions.map(({ fate }) => callersOf(fate, depth));
     const uses = mentions.filter((_, at) => callers[at]?.length === 0);
     return mentions.flatMap(({ file, first, last }, at) => {
       if (uses.some((use) => use.file === file && use.first <= last && first <= use.last)) return [];
@@ -67,21 +58,18 @@ export function findFates(sources: [string, string][]): Fates | undefined {
     });
   }
 
-  /** Returns the chains of callers that give a value the wanted fate. `[[]]` means that it always has it, and `[]` never. */
-  function callersOf(fate: Fate, wanted: keyof Fates, depth: number): Chain[] {
-    if (typeof fate === 'string') return fate === wanted ? [[]] : [];
+  /** Returns the chains of callers that discard a value. `[[]]` means that it is always discarded, and `[]` never. */
+  function callersOf(fate: Fate, depth: number): Chain[] {
+    if (typeof fate === 'string') return fate === 'discarded' ? [[]] : [];
     if (depth === CALLERS_MAX || /^handle(Batch)?$/.test(fate.returnedBy)) return [];
     const mentions = mentionsOf(fate.returnedBy);
-    const chains = chainsOf(mentions, wanted, depth + 1);
+    const chains = chainsOf(mentions, depth + 1);
     // After an `await`, a stack trace lacks the caller. That doesn't matter if all of them do the same with the result.
     const isAlways = chains.length > 0 && chains.filter((chain) => chain.length === 1).length === mentions.length;
     return isAlways ? [[]] : chains;
   }
 
-  const creations = CREATORS.flatMap(mentionsOf);
-  const discarded = chainsOf(creations, 'discarded', 0);
-  const thrown = maySwallow ? chainsOf(creations, 'thrown', 0) : [];
-  return discarded.length + thrown.length > 0 ? { discarded, thrown } : undefined;
+  return chainsOf(CREATORS.flatMap(mentionsOf), 0);
 }
 
 /** One source file. Its methods take and return indexes of tokens. */
@@ -96,10 +84,6 @@ class File {
 
   aliasesOf(name: string): string[] {
     return this.#tokens.flatMap(({ text }, at) => (text === name && this.#text(at + 1) === 'as' ? [this.#text(at + 2)] : []));
-  }
-
-  usesPromiseAny(): boolean {
-    return this.#tokens.some(({ text }, at) => text === 'any' && this.#text(at - 2) === 'Promise' && this.#text(at - 1) === '.');
   }
 
   /** Finds the uses of the named functions, except for their imports and definitions. */
@@ -147,8 +131,7 @@ class File {
       if (before === '=>') return this.#fateOfResult(at - 1);
       if (before === '=') return this.#isUnusedVariable(at - 2) ? 'discarded' : 'used';
       if (/^[,([]$/.test(before)) return this.#fateInside(parent);
-      if (before === 'throw') return 'thrown';
-      if (/^(yield|\.{3})$/.test(before)) return 'used';
+      if (/^(throw|yield|\.{3})$/.test(before)) return 'used';
       if (before === ':') hasLabel = true;
       if (before === '?' || (/^(case|default)$/.test(before) && this.#text(parent - 1) === ')')) hasLabel = false;
     }
@@ -163,7 +146,6 @@ class File {
 
   /** The fate of a value inside the bracket at `open`. Parentheses, an array and `Promise.all` pass it on. */
   #fateInside(open: number): Fate {
-    if (this.#text(open - 1) === 'reject') return 'thrown';
     const isPromise = this.#text(open - 3) === 'Promise' && /^(all|allSettled|resolve)$/.test(this.#text(open - 1));
     const isPlain = /^[([]$/.test(this.#text(open)) && /^([(:?]|=>|return)$/.test(this.#text(open - 1));
     return isPromise || isPlain ? this.#fate(open, this.#token(open).pair) : 'used';

@@ -1,16 +1,17 @@
 // The event loop. It tracks timers, requests in flight and unhandled errors. QuickJS keeps the queue of promise jobs.
 import type { Exchanged } from './host.ts';
-import { host } from './host.ts';
+import { host, refuse, state } from './host.ts';
+import { textOf } from './sdk/failures.ts';
 
-/** How a function ended, after its promise has settled. */
-export type Ending = { returned: unknown } | { error: unknown };
+/** How a function ended, after its promise has settled. `unhandled` has the errors that nothing awaited. */
+export type Ending = { returned: unknown; unhandled: unknown[] } | { error: unknown };
 
 interface Timer {
   id: number;
   dueMs: number;
   run: () => void;
   repeats: boolean;
-  /** False after `unref()`. The timer then fires only while the handler is running. */
+  /** False after `unref()`. The timer then fires only while the handler is running, unless it repeats. */
   hasRef: boolean;
   isCleared: boolean;
   delayMs: number;
@@ -20,13 +21,9 @@ interface Timer {
 const LATE_TIMERS_MAX = 1000;
 /** The longest delay in Node.js and browsers. It keeps the clock finite when a timer fires early. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
-const INTERVAL_STOPPED =
-  'an interval was still running when handle returned, so work that waits for it was not done: await that work, or call clearInterval or unref()';
 
 const timers = new Map<number, Timer>();
 let lastTimerId = 0;
-/** Timers up to this one belong to the top level or to earlier calls. */
-let lastEarlierTimerId = 0;
 /** The callbacks of the requests in flight, by ID. */
 const requests = new Map<number, (result: Exchanged | Error) => void>();
 /** Unhandled errors, keyed by the rejected promise or the callback that threw. */
@@ -156,26 +153,24 @@ export function runDetached(callback: () => void): void {
 /** Calls `start`, and runs jobs and timers until its result settles. Returns nothing if it never can. */
 export function settle(start: () => unknown): Ending | undefined {
   let ending: Ending | undefined;
-  lastEarlierTimerId = lastTimerId;
   try {
     const result = start() as PromiseLike<unknown> | undefined;
     if (typeof result?.then === 'function') {
       Promise.resolve(result).then(
-        (returned) => (ending = { returned }),
+        (returned) => (ending = { returned, unhandled: [] }),
         (error) => (ending = { error }),
       );
-    } else ending = { returned: result };
+    } else ending = { returned: result, unhandled: [] };
   } catch (error) {
     ending = { error };
   }
   host.runJobs();
-  while (!ending && timers.size + requests.size > 0) runNextEvent();
+  while (!ending && timers.size + requests.size > 0) runNextEvent(nextTimer('any'));
   return ending;
 }
 
-/** Waits for a response or the next timer, whichever comes first, and runs its callback. */
-function runNextEvent(): void {
-  const timer = nextTimer();
+/** Waits for a response or the timer, whichever comes first, and runs its callback. */
+function runNextEvent(timer: Timer | undefined): void {
   const delayMs = timer && Math.max(timer.dueMs - now(), 0);
   if (requests.size > 0) {
     const finished = host.waitForRequest(delayMs);
@@ -188,45 +183,65 @@ function runNextEvent(): void {
   if (timer) fire(timer);
 }
 
-/**
- * Runs after the handler has returned. Finishes the remaining requests, fires timeouts without waiting for them, and stops
- * intervals. So a timeout that is no longer needed delays no message, and work behind a forgotten `await` is not lost.
- */
-export function runRemainingEvents(): void {
-  let eventsLeft = timers.size + requests.size + LATE_TIMERS_MAX;
-  let hasStoppedInterval = false;
-  while (timers.size + requests.size > 0) {
-    for (const timer of timers.values()) {
-      // A timeout without a ref may still have to abort a request.
-      if (!timer.repeats && (timer.hasRef || requests.size > 0)) continue;
-      timers.delete(timer.id);
-      if (timer.hasRef && timer.id > lastEarlierTimerId) hasStoppedInterval = true;
+/** Calls a handler, and then finishes the work that it has left. */
+export function complete(start: () => unknown): Ending | undefined {
+  const ending = settle(start);
+  runRemainingEvents();
+  // Analytics clients send their buffer from an interval. It stays, since a later call of this instance may use the same client.
+  if (timers.size > 0 && ending && 'returned' in ending) {
+    const earlier = unhandled.size;
+    for (const interval of [...timers.values()]) {
+      if (!interval.isCleared) fire(interval);
+      runRemainingEvents();
     }
-    eventsLeft -= 1;
-    if (eventsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
-    const timer = nextTimer();
-    if (requests.size > 0) runNextEvent();
-    else if (timer) {
+    for (const error of unhandled.values().drop(earlier)) noteIntervalError(error);
+  }
+  return withUnhandled(ending);
+}
+
+/** The handler didn't wait for the interval, so its work may be optional. */
+export function noteIntervalError(error: unknown): void {
+  state.reportable ??= new Map();
+  if (!state.reportable.has(error))
+    state.reportable.set(error, `an interval failed after handle had returned: ${textOf(error).slice(0, 200)}`);
+}
+
+/**
+ * Finishes the remaining requests, and fires timeouts without waiting for them. So a timeout that is no longer needed delays no
+ * message, and work behind a forgotten `await` is not lost.
+ */
+function runRemainingEvents(): void {
+  for (let eventsLeft = timers.size + requests.size + LATE_TIMERS_MAX; timers.size + requests.size > 0; eventsLeft -= 1) {
+    if (eventsLeft === 0) refuse('timers keep starting new timers after handle has returned: clear them, or call unref()');
+    const timer = nextTimer('timeout');
+    // A timeout without a ref may still have to abort a request.
+    if (requests.size > 0) runNextEvent(timer);
+    else if (!timer) return;
+    else if (!timer.hasRef) {
+      timers.delete(timer.id);
+      eventsLeft += 1;
+    } else {
       skipTo(timer.dueMs);
       fire(timer);
     }
   }
-  if (hasStoppedInterval) host.log('warn', '', INTERVAL_STOPPED);
 }
 
-/** An error that nothing awaited overrides a success, because the message must not count as delivered. */
+/** Adds the errors that nothing awaited. One of them may be why the function has not ended. */
 export function withUnhandled(ending: Ending | undefined): Ending | undefined {
   if (unhandled.size === 0) return ending;
-  const [error] = unhandled.values();
+  const errors = [...unhandled.values()];
   unhandled.clear();
-  return ending && 'error' in ending ? ending : { error };
+  if (!ending) return { error: errors[0] };
+  return 'error' in ending ? ending : { ...ending, unhandled: errors };
 }
 
 /** Of two timers that are due at the same time, returns the older. */
-function nextTimer(): Timer | undefined {
+function nextTimer(kind: 'any' | 'timeout'): Timer | undefined {
   let next: Timer | undefined;
   if (timers.size === 0) return undefined;
-  for (const timer of timers.values()) if (!next || timer.dueMs < next.dueMs) next = timer;
+  for (const timer of timers.values())
+    if ((kind === 'any' || !timer.repeats) && (!next || timer.dueMs < next.dueMs)) next = timer;
   return next;
 }
 

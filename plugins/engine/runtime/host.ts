@@ -6,7 +6,7 @@ export type Level = 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'critical';
 export type UrlPart = 'protocol' | 'username' | 'password' | 'host' | 'hostname' | 'port' | 'pathname' | 'search' | 'hash';
 export type UrlParts = Record<UrlPart | 'href' | 'origin', string>;
 
-interface HostRequest {
+export interface HostRequest {
   method: string;
   url: string;
   headers: Pairs;
@@ -131,21 +131,37 @@ export const state = {
   missingFromIntl: undefined as string | undefined,
   /** The results of this call's `retry` and `cancel`. */
   failures: undefined as Error[] | undefined,
-  /** How many of `failures` were followed by a successful request, send or follow-up. Those count as handled by a fallback. */
-  failuresHandled: 0,
-  /** Describes this call's error responses whose status nothing has read. */
-  unchecked: undefined as Map<object, { result: string; isWrite: boolean }> | undefined,
-  /** Whether this call has started a send, a follow-up, or a request that may change something. */
-  hasWritten: false,
+  /** The latest of those retries, unless a request or send that started after it has succeeded, as a fallback does. */
+  pendingRetry: undefined as Error | undefined,
+  /** Describes this call's responses of 300 or more whose status nothing has read. Of the reads, it has only the last. */
+  unread: undefined as Map<object, string> | undefined,
+  /** The response in `unread` that belongs to a read. */
+  unreadRead: undefined as object | undefined,
+  /** Whether a write of this call got 300 or more. */
+  hasWriteError: false,
+  hasPublished: false,
+  /** Describes this call's errors that are reported to the host if nothing catches them, instead of overriding a success. */
+  reportable: undefined as Map<unknown, string> | undefined,
   /** The long decimals that this call has parsed, by their doubles. See web/json.ts. */
   decimals: undefined as Map<number, string | undefined> | undefined,
-  /** The names that were not found in `process.env`. */
-  missingVariables: undefined as Set<string> | undefined,
+  /** The name of the field that was last parsed as a bigint. */
+  bigintField: undefined as string | undefined,
+  /** The last result of `JSON.stringify`. */
+  lastJson: undefined as string | undefined,
 };
 
 /** Reports a likely mistake without failing the call. The relay logs it once, and marks the attempt. */
 export function warn(text: string): void {
   host.log('warn', 'outboxd:warning', text);
+}
+
+/** The error of one of the SDK's own checks. Another attempt would fail in the same way. */
+export class Refusal extends TypeError {}
+
+/** Ends the call for a mistake that the SDK has found, and tells the host that repeating the call can't help. */
+export function refuse(text: string): never {
+  host.log('critical', 'outboxd:warning', text.toWellFormed());
+  return host.exit(text);
 }
 
 /** Returns the current message's ID. Throws at the top level, which also runs when a plugin is validated or built. */

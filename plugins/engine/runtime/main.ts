@@ -2,16 +2,16 @@
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
 import type { Findings, Rejection } from './compile.ts';
-import type { Fates } from './discards.ts';
 import type { Ending } from './event_loop.ts';
-import { runRemainingEvents, settle, stopClock, withUnhandled } from './event_loop.ts';
-import { host, state } from './host.ts';
+import { complete, settle, stopClock, withUnhandled } from './event_loop.ts';
+import { host, refuse, state } from './host.ts';
 import { thrownText } from './mistakes.ts';
 import { beginCall, outcomeOfOne, outcomesOfBatch } from './outcomes.ts';
 import { placesOf, useLocator } from './places.ts';
 import { checkEarlyReads, earlyReadsHint, hasEarlyReads } from './sdk/environment.ts';
 import { completeMessage } from './sdk/incoming.ts';
 import { declareModules } from './sdk/modules.ts';
+import { SETTING_TYPE } from './sdk/outboxd.ts';
 import { locatorOf } from './source_maps.ts';
 import { decode } from './web/bytes.ts';
 import { defineGlobals } from './web/globals.ts';
@@ -36,19 +36,18 @@ const NEVER_SETTLES = 'waits for a promise that never settles: nothing is left t
 
 let owner: { handle(message: Message): unknown } | undefined;
 let batchOwner: { handleBatch(messages: Message[]): unknown } | undefined;
-let fates: Fates | undefined;
+let findings: Findings = { discarded: [], conditions: [], formatsDates: false, formatsNumbers: false };
 
 defineGlobals();
 declareModules();
 
 /** Runs before the plugin's top level. */
-export function beginLoad(places: Uint8Array | undefined, findings: Uint8Array | undefined, isSnapshot: boolean): void {
+export function beginLoad(places: Uint8Array | undefined, json: Uint8Array | undefined, isSnapshot: boolean): void {
   if (places) useLocator(locatorOf(places));
   state.isSnapshot = isSnapshot;
-  if (!findings) return;
-  const found: Findings = JSON.parse(decode(findings));
-  fates = found.fates;
-  if (found.formatsDates || found.formatsNumbers) defineIntl(found.formatsNumbers);
+  if (!json) return;
+  findings = JSON.parse(decode(json));
+  if (findings.formatsDates || findings.formatsNumbers) defineIntl(findings.formatsNumbers);
 }
 
 /**
@@ -75,7 +74,8 @@ export function finishLoad(evaluated: Promise<unknown>, exports: Exports): Rejec
   if (state.isSnapshot) stopClock();
   state.isSnapshot = false;
   if (!ending) return { message: `the top level ${NEVER_SETTLES}` };
-  if ('error' in ending) return { message: thrownText(ending.error, 'the top level') + earlyReadsHint() };
+  const errors = 'error' in ending ? [ending.error] : ending.unhandled;
+  if (errors.length > 0) return { message: thrownText(errors[0], 'the top level') + earlyReadsHint() };
 
   const owners = [exports.handler, exports, exports.default];
   batchOwner = owners.find((each) => typeof each?.handleBatch === 'function') as typeof batchOwner;
@@ -94,10 +94,15 @@ export function handle(message: Message): Outcome {
   completeMessage(message);
   if (!owner) return callBatch([message], message.id)[0];
   const ending = runHandler('handle', message.id, [message], () => owner?.handle(message));
-  return outcomeOfOne(ending, fates);
+  return outcomeOfOne(ending, findings.discarded);
 }
 
+/** The host also calls this when it loads a plugin that has `false` among its settings. A snapshot can't check them earlier. */
 export function acceptsBatches(): boolean {
+  for (const [name, place] of findings.conditions) {
+    if (host.setting(name) === 'false' && host.setting(SETTING_TYPE + name) === 'boolean')
+      refuse(`${place}: the setting "${name}" is the string "false", which counts as true: write typedSetting('${name}')`);
+  }
   return batchOwner !== undefined;
 }
 
@@ -110,14 +115,12 @@ function callBatch(messages: Message[], messageId: string): Outcome[] {
   const found = batchOwner ?? host.exit('the plugin exports no `handleBatch`');
   // Outcomes are matched by position, so a handler that sorted the array in place would fail the wrong messages.
   const ending = runHandler('handleBatch', messageId, messages, () => found.handleBatch(Object.freeze(messages) as Message[]));
-  return outcomesOfBatch(ending, messages.length, fates);
+  return outcomesOfBatch(ending, messages.length, findings.discarded);
 }
 
 /** Calls a handler, and runs the event loop until everything that it started has ended. */
 function runHandler(name: string, messageId: string, messages: Message[], start: () => unknown): Ending {
   beginCall(messageId, messages);
   if (hasEarlyReads) checkEarlyReads();
-  const settled = settle(start);
-  runRemainingEvents();
-  return withUnhandled(settled) ?? host.exit(`${name} ${NEVER_SETTLES}`);
+  return complete(start) ?? host.exit(`${name} ${NEVER_SETTLES}`);
 }

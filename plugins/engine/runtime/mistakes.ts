@@ -1,7 +1,7 @@
 // Writes the message's error when a handler throws or returns something unexpected, with hints for common mistakes.
-import { state } from './host.ts';
+import { host, Refusal, refuse, state } from './host.ts';
 import { placesOf, traceOf } from './places.ts';
-import { causesOf, Failure } from './sdk/failures.ts';
+import { causesOf, chainOf, Failure } from './sdk/failures.ts';
 
 /** The host shows the last six lines of stderr. They are split between the error's message and its stack trace. */
 const MESSAGE_LINES_MAX = 3;
@@ -18,6 +18,17 @@ export function returnedText(value: unknown): string {
   return `handle returned ${valueText(value)}: return nothing when the message is delivered, else throw retry(…) or cancel(…)`;
 }
 
+/** Ends the call for an error that is not a `retry` or a `cancel`. */
+export function exitFor(error: unknown, who: string): never {
+  const isRefusal = chainOf(error).some((each) => each instanceof Refusal || isAboutBigint(each));
+  return (isRefusal ? refuse : host.exit)(thrownText(error, who));
+}
+
+/** Such code works in Node.js, whose `JSON.parse` rounds the integer. */
+function isAboutBigint(error: unknown): boolean {
+  return error instanceof TypeError && state.bigintField !== undefined && /bigint/i.test(error.message);
+}
+
 /** Describes anything that `who` threw, with its stack trace. */
 export function thrownText(error: unknown, who: string): string {
   if (!(error instanceof Error)) return `${who} threw ${valueText(error)}: throw an Error, retry(…) or cancel(…)`;
@@ -26,6 +37,8 @@ export function thrownText(error: unknown, who: string): string {
 }
 
 function hintFor(error: Error): string {
+  if (isAboutBigint(error))
+    return ` (the JSON field "${state.bigintField}" is beyond 2^53, so it is a bigint to keep its digits: write Number(value) to round it)`;
   if (error instanceof TypeError && state.hasSecondParameter && /undefined|not a function|to object/.test(error.message))
     return " (a handler gets only the message: import setting and secret from 'outboxd', and return when it is delivered)";
   if (error instanceof TypeError && state.hasAnswer && error.message.endsWith('not a function'))

@@ -3,6 +3,8 @@
 export interface Token {
   /** `0` for any literal. A template's `${` is `[`, and its `}` is `]`. */
   text: string;
+  /** A literal's source, with its quotes. */
+  literal?: string;
   line: number;
   /** The index of the enclosing bracket, or -1. */
   parent: number;
@@ -11,9 +13,11 @@ export interface Token {
 }
 
 const TOKEN =
-  /(\s+|\/\/.*|\/\*[\s\S]*?\*\/)|("[^"\\\n]*(?:\\[\s\S][^"\\\n]*)*"|'[^'\\\n]*(?:\\[\s\S][^'\\\n]*)*')|[\w$#\x80-\uffff]+|=>|[=!]==?|[<>]=|\?[.?]|\+\+|--|\.{3}|./y;
+  /(\s+|\/\/.*|\/\*[\s\S]*?\*\/)|("[^"\\\n]*(?:\\[\s\S][^"\\\n]*)*"|'[^'\\\n]*(?:\\[\s\S][^'\\\n]*)*')|[\w$#\x80-\uffff]+|=>|[=!]==?|[<>]=|\?[.?]|&&|\|\||\+\+|--|\.{3}|./y;
 const REGEX_LITERAL = /\/(?:[^/\\[\n]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\/\w*/y;
 const TEMPLATE_PART = /[`}](?:[^`\\$]+|\\[\s\S]?|\$(?!\{))*(?:`|\$\{|$)/y;
+/** A longer file is a bundle of libraries, which would take seconds to search. */
+const SOURCE_LENGTH_MAX = 256 << 10;
 /** Words that an operand follows. */
 const OPERATOR = /^(as|await|case|default|delete|in|instanceof|new|of|return|satisfies|throw|typeof|void|yield)$/;
 
@@ -28,6 +32,7 @@ export function canEnd(text: string): boolean {
 
 /** Returns no tokens if the brackets don't match, since something was then misread. */
 export function tokensOf(source: string): Token[] {
+  if (source.length > SOURCE_LENGTH_MAX) return [];
   const tokens: Token[] = [];
   const open: number[] = [];
   let line = 1;
@@ -39,7 +44,7 @@ export function tokensOf(source: string): Token[] {
     return pattern.exec(source);
   }
 
-  function add(text: string): void {
+  function add(text: string, literal?: string): void {
     let pair = tokens.length;
     if (')]}'.includes(text)) {
       pair = open.pop() ?? -1;
@@ -47,7 +52,7 @@ export function tokensOf(source: string): Token[] {
       if (opening) opening.pair = tokens.length;
       else isBalanced = false;
     }
-    tokens.push({ text, line, parent: open.at(-1) ?? -1, pair });
+    tokens.push({ text, literal, line, parent: open.at(-1) ?? -1, pair });
     if ('([{'.includes(text)) open.push(pair);
   }
 
@@ -56,11 +61,11 @@ export function tokensOf(source: string): Token[] {
     let [text, space, literal] = read(TOKEN) as RegExpExecArray;
     if (char === '`' || (char === '}' && tokens[open.at(-1) ?? -1]?.text === '[')) {
       [text] = read(TEMPLATE_PART) as RegExpExecArray;
-      add(char === '`' ? '0' : ']');
+      add(char === '`' ? '0' : ']', text);
       if (text.endsWith('${')) add('[');
     } else if (!space) {
       if (text === '/' && !canEnd(tokens.at(-1)?.text ?? ';')) literal = read(REGEX_LITERAL)?.[0];
-      add(literal ? '0' : text);
+      add(literal ? '0' : text, literal);
       text = literal ?? text;
     }
     at += text.length;

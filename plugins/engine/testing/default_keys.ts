@@ -1,54 +1,22 @@
 // Assigns default idempotency keys as a relay does.
 import { createHash } from 'node:crypto';
-import type { Host, HostOutgoing } from '../runtime/host.ts';
-import { headerOf } from '../runtime/sdk/requests.ts';
+import type { HostOutgoing, HostRequest } from '../runtime/host.ts';
+import type { Sent } from './writes.ts';
 
 export const DEFAULT_KEY = 'outboxd:default-key';
 
-type Send = Host['sendRequest'];
-
-interface IssuedKey {
-  key: string;
-  action: Buffer;
-  url: string;
-  hasFailed: boolean;
-  redirect: string;
-}
-
-/** Wraps a function that sends a request, so that it gets a key in place of `DEFAULT_KEY`. */
-export function withDefaultKeys(
-  stepKey: () => string,
-  send: Send,
-): (request: Parameters<Send>[0], isAsync?: boolean) => ReturnType<Send> {
-  let step = '';
-  let issued: IssuedKey[] = [];
-  const inFlight = new Set<IssuedKey>();
-  return (request, isAsync) => {
-    if (step !== stepKey()) [step, issued] = [stepKey(), []];
-    // A library may have escaped a placeholder's braces.
-    const url = request.url.replace(/%7B%7Bsecret(?::|%3A)(.+?)%7D%7D/g, '{{secret:$1}}');
-    if (headerOf(request.headers, 'idempotency-key') !== DEFAULT_KEY) return send({ ...request, url });
-
-    const action = hashAction(request.method, request.body);
-    const similar = issued.filter((each) => each.action.equals(action));
-    const ended = similar.filter((each) => !inFlight.has(each));
-    let own = ended.find((each) => (each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url));
-    if (!own) {
-      const number = similar.filter((each) => each.url === url).length + 1;
-      own = { key: keyOf(step, action, url, number), action, url, hasFailed: true, redirect: '' };
-      issued.push(own);
-    }
-    if (isAsync) {
-      inFlight.add(own);
-      setImmediate((key: IssuedKey) => inFlight.delete(key), own);
-    }
-    Object.assign(own, { hasFailed: true, redirect: '' });
-    const others = request.headers.filter(([, value]) => value !== DEFAULT_KEY);
-    const response = send({ ...request, url, headers: [...others, ['idempotency-key', own.key]] });
-    own.hasFailed = response.status >= 400;
-    if ([307, 308].includes(response.status)) own.redirect = headerOf(response.headers, 'location') ?? '';
-    return response;
-  };
+/** A request keeps the key of the one that it repeats, if that has failed or was redirected. */
+export function defaultKey(step: string, { method, url, body }: HostRequest, earlier: Sent[]): NonNullable<Sent['issued']> {
+  const action = hashAction(method, body);
+  const similar = earlier.filter(({ issued }) => issued?.step === step && issued.action.equals(action));
+  const byKey = [...Map.groupBy(similar, (each) => each.issued?.key).values()] as [Sent, ...Sent[]][];
+  const repeated = byKey.find((sends) => {
+    const { status = 500, location = '', isInFlight } = sends.at(-1) as Sent;
+    const isRedirected = [307, 308].includes(status) && location.length > 1 && url.endsWith(location);
+    return !isInFlight && (isRedirected || (status >= 400 && sends[0].url === url));
+  });
+  const number = byKey.filter(([first]) => first.url === url).length + 1;
+  return repeated?.[0].issued ?? { step, action, key: keyOf(step, action, url, number) };
 }
 
 /** Returns the ID of a broker message that has none. */

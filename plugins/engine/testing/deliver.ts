@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url';
 import type { Message } from 'outboxd';
 import type { Delivery, Given, TestMessage, Verdict } from 'outboxd/testing';
 import type { Outcome } from '../runtime/batches.ts';
-import type { Fates } from '../runtime/discards.ts';
-import { findFates } from '../runtime/discards.ts';
+import type { Chain } from '../runtime/discards.ts';
+import { findDiscards } from '../runtime/discards.ts';
 import { host, state } from '../runtime/host.ts';
 import { beginCall, outcomeOfOne, outcomesOfBatch } from '../runtime/outcomes.ts';
 import { framesOf, useLocator } from '../runtime/places.ts';
@@ -21,6 +21,7 @@ import type { Call } from './fake_host.ts';
 import { createCall, encoded } from './fake_host.ts';
 import { Exit, modules, natives } from './natives.ts';
 import { replaceNetwork } from './network.ts';
+import { decide } from './writes.ts';
 
 export { modules };
 
@@ -66,9 +67,7 @@ async function deliver(handler: Handler, given: Given = {}): Promise<Delivery> {
   process.env = createEnvironment();
   try {
     const returned = await attempt(call, await handler, messages, given.messages !== undefined);
-    const hasFailures = returned.some(({ outcome }) => outcome !== 'success');
-    const error = call.falseSuccess.error(given.warnings, hasFailures);
-    const outcomes = returned.map((each): Verdict => (error && each.outcome === 'success' ? { outcome: 'retry', error } : each));
+    const outcomes = decide(call, returned, given);
     const failed = outcomes.find(({ outcome }) => outcome !== 'success');
     return { outcome: 'success', ...call.effects, ...(failed && { ...failed, published: [] }), outcomes };
   } finally {
@@ -83,13 +82,11 @@ async function attempt(call: Call, handler: Awaited<Handler>, messages: Message[
   if (typeof handle !== 'function') throw new TypeError('deliver needs the handler: write deliver(handle, { message })');
   beginCall(isBatch ? '' : (messages[0] as Message).id, messages);
   state.hasSecondParameter = handle.length > 1;
-  // Node.js reads variables of its own while it imports the handler.
-  state.missingVariables = undefined;
   try {
     const ending = await complete(call, () => handle((isBatch ? Object.freeze(messages) : messages[0]) as never));
     if (call.halt) throw call.halt;
-    if (!isBatch) return [verdictOf(outcomeOfOne(ending, fates()))];
-    const outcomes = outcomesOfBatch(ending, messages.length, fates());
+    if (!isBatch) return [verdictOf(outcomeOfOne(ending, discards()))];
+    const outcomes = outcomesOfBatch(ending, messages.length, discards());
     if (outcomes.length > 0) return outcomes.map(verdictOf);
     const { error } = verdictOf(failureOf('error' in ending ? ending.error : ending.returned));
     throw new Exit(`the batch was cancelled as a whole, so a relay would split it: ${error}`);
@@ -100,10 +97,10 @@ async function attempt(call: Call, handler: Awaited<Handler>, messages: Message[
 }
 
 /** Searches the files through which this call's failures were created. */
-function fates(): Fates | undefined {
+function discards(): Chain[] {
   const frames = (state.failures ?? []).flatMap((failure) => framesOf(failure.stack));
   const files = new Set(frames.filter((frame) => !frame.isLibrary).map((frame) => frame.file));
-  return findFates([...files].filter(existsSync).map((file) => [file, readFileSync(file, 'utf8')]));
+  return findDiscards([...files].filter(existsSync).map((file) => [file, readFileSync(file, 'utf8')]));
 }
 
 function verdictOf(outcome: Outcome): Verdict {

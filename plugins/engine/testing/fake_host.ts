@@ -6,12 +6,12 @@ import timers from 'node:timers';
 import type { Message } from 'outboxd';
 import type { Delivery, Given, Verdict } from 'outboxd/testing';
 import { endRequest } from '../runtime/event_loop.ts';
-import type { Exchanged, Host, HostOutgoing, Pairs } from '../runtime/host.ts';
+import type { Exchanged, Host, HostOutgoing, HostRequest, Pairs } from '../runtime/host.ts';
 import { CONTENT_TYPE_HEADER } from '../runtime/sdk/messages.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
-import { DEFAULT_KEY, defaultId, withDefaultKeys } from './default_keys.ts';
-import { FalseSuccess } from './false_success.ts';
+import { DEFAULT_KEY, defaultId, defaultKey } from './default_keys.ts';
 import { Exit } from './natives.ts';
+import { optOut, reusesKey, type Sent, sentOf } from './writes.ts';
 
 export interface Call {
   functions: Partial<Host>;
@@ -19,7 +19,13 @@ export interface Call {
   /** Why the host has ended the call, which a handler can't catch. */
   halt?: Exit;
   requestsInFlight: number;
-  falseSuccess: FalseSuccess;
+  sent: Sent[];
+  /** How many of `sent` came before the last checkpoint, if there is one. */
+  checkpoint?: number;
+  /** What the SDK has reported after a success. */
+  reports: string[];
+  /** Whether the SDK has ended the call for a mistake. */
+  isRefused?: boolean;
 }
 
 const DEADLINE_MS = 30_000;
@@ -127,8 +133,6 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     reserved.set(`outboxd:setting-type:${name}`, typeOf(name, value));
   // In a relay, placeholders are random, so data can't contain one.
   const data = JSON.stringify([given.message, given.messages, given.replies, given.saved]);
-  const falseSuccess = new FalseSuccess();
-  const sentIds = new Set<string>();
   const traceparent = given.messages ? undefined : headerOf(headers, 'traceparent');
   let checkpoint: string | undefined;
   let step = 0;
@@ -177,17 +181,28 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   const hmacSha256: Host['hmacSha256'] = (name, bytes) =>
     new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
 
-  const sendRequest = withDefaultKeys(stepKey, (request) => {
-    const { method, url, headers, body } = request;
+  function sendRequest(request: HostRequest, isInFlight = false): ReturnType<Host['sendRequest']> {
+    const { method, body } = request;
+    // A library may have escaped a placeholder's braces.
+    const url = request.url.replace(PLACEHOLDER, '{{secret:$1}}');
+    const hasDefault = headerOf(request.headers, 'idempotency-key') === DEFAULT_KEY;
+    const issued = hasDefault ? defaultKey(stepKey(), { ...request, url }, call.sent) : undefined;
+    const headers = request.headers.map(([name, value]): Pairs[0] => [name, value === DEFAULT_KEY ? `${issued?.key}` : value]);
     const reply = given.replies?.[effects.requests.length] ?? { error: 'connect' };
-    falseSuccess.noteRequest(stepKey(), request, undefined);
+    const sent: Sent = { ...sentOf(stepKey(), { method, url, headers, body }), issued, isInFlight };
+    if (isInFlight) setImmediate(() => Object.assign(sent, { isInFlight: false }));
+    call.sent.push(sent);
     checkRequest(method, url, headers);
     checkSecrets(url, headers, body);
+    if (reusesKey(call.sent, sent) && given.warnings?.idempotency_key !== false)
+      throw contractError('denied', `${url} would get different bodies under one idempotency key; ${optOut('idempotency_key')}`);
     effects.requests.push({ method, url, headers: Object.fromEntries(lowercase(headers)), body: decoded(body) });
     if (reply.error) throw contractError(reply.error);
-    falseSuccess.noteRequest(stepKey(), request, reply.status ?? 200);
-    return { status: reply.status ?? 200, headers: lowercase(Object.entries(reply.headers ?? {})), body: encoded(reply.body) };
-  });
+    const pairs = lowercase(Object.entries(reply.headers ?? {}));
+    sent.status = reply.status ?? 200;
+    sent.location = headerOf(pairs, 'location');
+    return { status: sent.status, headers: pairs, body: encoded(reply.body) };
+  }
 
   function exchange(method: string, url: string, own: Pairs, body: Uint8Array | string, isAsync = false): Exchanged {
     const defaults = Object.entries({ 'idempotency-key': DEFAULT_KEY, ...(traceparent && { traceparent }) });
@@ -198,9 +213,10 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
 
   const sendToBroker: Host['sendToBroker'] = (broker, message) => {
     if (given.messages && message.id === undefined) halt(NEEDS_ID);
-    const isSent = (id: string): boolean => sentIds.has(`${broker} ${id}`);
+    const isSent = (id: string): boolean => call.sent.some(({ content, status }) => status && content === `${broker} ${id}`);
     const { destination, key, id = defaultId(stepKey(), broker, message, isSent), headers, body } = message;
-    falseSuccess.noteWrite('a failed send to a broker');
+    const sent: Sent = { kind: 'write', url: '', content: `${broker} ${id}` };
+    call.sent.push(sent);
     const why = whyUnfilled('inside a broker message', headers, body);
     if (why) throw contractError('denied', why);
     if (isSent(id)) throw contractError('refused', `this call has sent id "${id}" already; give each message its own`);
@@ -208,8 +224,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     const error = given.confirms?.[effects.sends.length]?.error;
     effects.sends.push({ broker, destination, key, id, headers: Object.fromEntries(headers), body: body ? decoded(body) : null });
     if (error) throw contractError(error);
-    falseSuccess.noteWrite();
-    sentIds.add(`${broker} ${id}`);
+    sent.status = 200;
   };
 
   const functions: Partial<Host> = {
@@ -223,8 +238,9 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     settings: () => [...settings],
     log(level, context, text) {
       if (context === 'outboxd:throttled') effects.throttled = true;
-      else if (context === 'outboxd:warning' && level === 'error') falseSuccess.reported = text;
-      else (context === 'outboxd:warning' ? effects.warnings : effects.logs).push(text);
+      else if (context !== 'outboxd:warning') effects.logs.push(text);
+      else if (level === 'critical') call.isRefused = true;
+      else (level === 'error' ? call.reports : effects.warnings).push(text);
     },
     readSecret,
     hmacSha256,
@@ -257,7 +273,6 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
       rejectInBatch('publish');
       const why = whyUnfilled('in a later call', headers, payload) ?? whyUnpublishable(message);
       if (why) halt(`cannot publish to topic "${message.topic}": ${why}`);
-      falseSuccess.noteWrite();
       effects.published.push({ ...rest, payload: decoded(payload), headers: Object.fromEntries(headers) });
     },
     save(bytes) {
@@ -272,6 +287,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
       if (text !== checkpoint) step += 1;
       checkpoint = text;
       effects.saved = decoded(bytes);
+      call.checkpoint = call.sent.length;
     },
     saved() {
       rejectInBatch('read a checkpoint');
@@ -282,6 +298,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
       return checkpoint === undefined ? undefined : Uint8Array.fromHex(checkpoint);
     },
   };
-  const call: Call = { functions, effects, requestsInFlight: 0, falseSuccess };
+  const call: Call = { functions, effects, requestsInFlight: 0, sent: [], reports: [] };
+  if (given.saved !== undefined) call.checkpoint = 0;
   return call;
 }

@@ -28,20 +28,3 @@ export const natives = {
     throw new Exit(text);
   },
 } satisfies Partial<Host>;
-
-// The SDK uses these, and Node.js has them only since version 25.
-Uint8Array.fromHex ??= (text) => new Uint8Array(Buffer.from(text, 'hex'));
-if (!Uint8Array.prototype.toHex) {
-  const methods: ThisType<Uint8Array> = {
-    toHex(): string {
-      return Buffer.from(this).toString('hex');
-    },
-    toBase64({ alphabet = 'base64', omitPadding = false }: { alphabet?: BufferEncoding; omitPadding?: boolean } = {}): string {
-      const text = Buffer.from(this).toString(alphabet).replaceAll('=', '');
-      return omitPadding ? text : text.padEnd(Math.ceil(text.length / 4) * 4, '=');
-    },
-  };
-  for (const [name, value] of Object.entries(methods)) {
-    Object.defineProperty(Uint8Array.prototype, name, { value, writable: true, configurable: true });
-  }
-}

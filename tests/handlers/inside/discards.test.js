@@ -1,7 +1,7 @@
 // Runs in a project: which ways to write a failure count as discarding it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findFates } from './.outboxd/runtime/discards.ts';
+import { findDiscards } from './.outboxd/runtime/discards.ts';
 
 const DISCARDED = [
   'if (a) b(); else o.retry(1);',
@@ -40,7 +40,7 @@ const USED = [
 ];
 
 test('only a failure that nothing receives is discarded', () => {
-  const isDiscarded = (source) => findFates([['a.ts', source]])?.discarded.some((chain) => chain.length === 1);
+  const isDiscarded = (source) => findDiscards([['a.ts', source]]).some((chain) => chain.length === 1);
 
   assert.deepEqual([...DISCARDED, ...USED].filter(isDiscarded), DISCARDED);
 });

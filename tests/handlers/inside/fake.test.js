@@ -77,10 +77,11 @@ test('a misspelled key is rejected', async () => {
 test("the manifest's opt-outs apply, except to a status that was never read", async () => {
   const warnings = { unhandled_failure: false, idempotency_key: false };
   const send = (body) => post(api, body, { 'idempotency-key': 'a' });
-  const outcomeOf = async (handle) => (await deliver(handle, { warnings, replies: [{}, {}, { status: 503 }] })).outcome;
+  const outcomeOf = async (handle, ...replies) => (await deliver(handle, { warnings, replies })).outcome;
 
-  assert.equal(await outcomeOf(() => void [1, 2, 3].map((body) => send(body).ok)), 'success');
-  assert.equal(await outcomeOf(() => void [1, 2, 3].map(send)), 'retry');
+  assert.equal(await outcomeOf(() => void [1, 2].map(send), {}, {}), 'success');
+  assert.equal(await outcomeOf(() => void send(1).ok, { status: 503 }), 'success');
+  assert.equal(await outcomeOf(() => void send(1), { status: 503 }), 'retry');
 });
 
 test('only the present defaults are accepted', async () => {

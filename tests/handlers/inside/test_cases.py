@@ -42,13 +42,14 @@ def test_a_misspelled_key_is_rejected() -> None:
 
 
 def test_the_opt_outs_of_the_manifest_apply_except_to_a_status_that_was_never_read() -> None:
-    def send() -> list[Answer]:
-        return [post("https://a.example", body, {"idempotency-key": "a"}) for body in range(3)]
+    def send(body: int) -> Answer:
+        return post("https://a.example", body, {"idempotency-key": "a"})
 
-    given = {"warnings": {"unhandled_failure": False, "idempotency_key": False}, "replies": [{}, {}, {"status": 503}]}
+    warnings = {"unhandled_failure": False, "idempotency_key": False}
 
-    assert deliver(lambda _: print(send()[-1].ok), **given).outcome == "success"
-    assert deliver(lambda _: print(len(send())), **given).outcome == "retry"
+    assert deliver(lambda _: print(send(1).ok, send(2).ok), warnings=warnings, replies=[{}, {}]).outcome == "success"
+    assert deliver(lambda _: print(send(1).ok), warnings=warnings, replies=[{"status": 503}]).outcome == "success"
+    assert deliver(lambda _: print(len([send(1)])), warnings=warnings, replies=[{"status": 503}]).outcome == "retry"
 
 
 def test_only_the_present_defaults_are_accepted() -> None:

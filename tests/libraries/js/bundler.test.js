@@ -145,6 +145,26 @@ test('a package loads with unsupported modules, and throws when it calls them', 
   );
 });
 
+test('a form of the package form-data is uploaded by fetch and by axios', async () => {
+  const imports = `import axios from 'axios';
+    import FormData from 'form-data';
+    const form = () => ((form) => (form.append('file', Buffer.from('the invoice'), 'invoice.txt'), form))(new FormData());`;
+
+  const uploads = await evaluate(
+    [
+      `fetch('${api}', { method: 'POST', body: form() }).then((response) => response.json())`,
+      `axios.post('${api}', form()).then((response) => response.data)`,
+      `((form) => axios.post('${api}', form, { headers: form.getHeaders() }))(form()).then((response) => response.data)`,
+    ],
+    { imports },
+  );
+
+  for (const { type, body } of uploads) {
+    const [, boundary] = /^multipart\/form-data; boundary=(.+)/.exec(type) ?? assert.fail(JSON.stringify(uploads));
+    assert(body.endsWith(`the invoice\r\n--${boundary}--\r\n`), body);
+  }
+});
+
 test('a package sees no stand-in for a function that it tests for, and gets undici, Atomics and form-data', async () => {
   const source = `const http = require('http'), FormData = require('form-data'), undici = require('undici');
     const form = () => ((form) => (form.append('file', Buffer.from([0, 255])), form))(new FormData());

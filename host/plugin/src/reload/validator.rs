@@ -253,6 +253,7 @@ async fn smoke_test(
 ) -> Result<(), Rejection> {
     script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name))
         .await?;
+    script::check_conditions(sandbox, &version.code).await?;
     version.code.check_batch_handler(sandbox).await?;
     // A built-in plugin's settings are checked by calling it with an empty message against mocks.
     // `builtin:print` has no settings, and would log that message.

@@ -33,6 +33,7 @@ mod bindings {
 /// The functions that expose a component's memories and globals. Wizer, the tool that takes
 /// snapshots of initialized components, adds them.
 const ACCESSORS: &str = "wasmtime:wizer/access";
+const BATCH_EXPORT: &str = "outboxd:plugin/batch-handler@1.3.0";
 /// The limit for compiling a source, and for the top level of a bundle.
 const CPU_MAX: Duration = Duration::from_secs(30);
 
@@ -99,6 +100,32 @@ pub(crate) async fn check(
     });
     let checked = checked.await.map_err(|error| format!("its top-level code failed: {error}"))?;
     checked.map_err(|mistake| reject(file, mistake))
+}
+
+/// Lets an interpreter refuse code that uses a setting as a condition although the manifest has
+/// `false`. The SDKs check that in `accepts-batches`, the only export that a snapshot can run
+/// without a message.
+pub(crate) async fn check_conditions(
+    sandbox: &Arc<Sandbox>,
+    code: &Arc<GuestCode>,
+) -> Result<(), String> {
+    let setup = &code.setup;
+    let has_false = setup.settings.iter().any(|(name, value)| {
+        value == "false" && setup.setting_types.get(name) == Some(&"boolean")
+    });
+    let export = code
+        .component
+        .get_export_index(None, BATCH_EXPORT)
+        .and_then(|interface| code.component.get_export_index(Some(&interface), "accepts-batches"));
+    let Some(export) = export.filter(|_| has_false && setup.is_interpreter) else { return Ok(()) };
+    code.with_instance(sandbox, move |store, instance| {
+        async move {
+            let function = instance.get_typed_func::<(), (bool,)>(&mut *store, export)?;
+            function.call_async(store, ()).await.map(drop)
+        }
+        .boxed()
+    })
+    .await
 }
 
 /// Runs the top-level code of a compiled bundle, and returns the engine's memories and globals

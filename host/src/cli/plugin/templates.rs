@@ -148,13 +148,13 @@ const JS_TESTING: &[File] = files!("plugins/engine":
     "testing/default_keys.ts",
     "testing/deliver.ts",
     "testing/fake_host.ts",
-    "testing/false_success.ts",
     "testing/hooks.mjs",
     "testing/modules.mjs",
     "testing/natives.ts",
     "testing/network.ts",
     "testing/register.mjs",
     "testing/vitest.mjs",
+    "testing/writes.ts",
 );
 
 // The manifest replaces the common one.
@@ -191,9 +191,9 @@ const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "outboxd/testing/__init__.py",
     "outboxd/testing/default_keys.py",
     "outboxd/testing/fake_host.py",
-    "outboxd/testing/false_success.py",
     "outboxd/testing/isolation.py",
     "outboxd/testing/records.py",
+    "outboxd/testing/writes.py",
     "outboxd/traps.py",
     "outboxd/unchecked.py",
     "outboxd_build/__init__.py",
@@ -205,6 +205,7 @@ const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "outboxd_runtime/__init__.py",
     "outboxd_runtime/archive.py",
     "outboxd_runtime/clients.py",
+    "outboxd_runtime/conditions.py",
     "outboxd_runtime/exchange.py",
     "outboxd_runtime/files.py",
     "outboxd_runtime/handler.py",

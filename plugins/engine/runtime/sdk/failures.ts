@@ -93,7 +93,11 @@ export function millisecondsOf(delay: unknown, unit: 'bare' | 'named' = 'bare'):
   if (typeof delay !== 'number' || isPointInTime(delay)) return undefined;
   // The warning leaves the number out, or the relay would log it again for each one.
   if (unit === 'bare' && ((delay > 0 && delay < 1000) || USUAL_SECONDS.includes(delay)))
-    warn(withPlace(`the delay looks like seconds, but a number is milliseconds: ${DELAY_ADVICE}`));
+    warn(
+      withPlace(
+        `the delay looks like seconds, but a number is milliseconds, and a retry ignores one below 1000: ${DELAY_ADVICE}`,
+      ),
+    );
   return delay;
 }
 
@@ -107,16 +111,18 @@ function delayOf(afterMs: unknown): number | undefined {
   return isDelay ? Math.ceil(afterMs) : undefined;
 }
 
+/** Returns an error, followed by its causes. */
+export function chainOf(error: unknown): unknown[] {
+  const chain = new Set<unknown>();
+  for (let next = error; next !== undefined && !chain.has(next) && chain.size <= CAUSES_MAX; next = fieldsOf(next)['cause'])
+    chain.add(next);
+  return [...chain];
+}
+
 /** Describes the chain of an error's causes, except those that its message already quotes. */
 export function causesOf(error: Error): string {
   let text = '';
-  const seen = new Set<unknown>([error]);
-  for (
-    let cause = error.cause;
-    cause !== undefined && !seen.has(cause) && seen.size <= CAUSES_MAX;
-    cause = fieldsOf(cause)['cause']
-  ) {
-    seen.add(cause);
+  for (const cause of chainOf(error).slice(1)) {
     const message = typeof cause === 'object' ? fieldsOf(cause)['message'] : cause;
     if (typeof message !== 'string' || `${error.message}${text}`.includes(message)) continue;
     text += `; caused by ${cause instanceof Error && !(cause instanceof Failure) ? `${cause.name}: ` : ''}${message}`;

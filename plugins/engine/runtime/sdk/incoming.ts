@@ -4,6 +4,7 @@
 // headers make such a property work, or throw an error that says what to write instead.
 import type { Message } from 'outboxd';
 import type { Pairs } from '../host.ts';
+import { Refusal } from '../host.ts';
 import { isCalledByOwnCode } from '../places.ts';
 import { decode } from '../web/bytes.ts';
 import { cancel } from './failures.ts';
@@ -49,12 +50,12 @@ function adviceForField(payload: Uint8Array, name: string): string | undefined {
 const MESSAGE = withFallback(Object.prototype, (message: Message, name) => {
   if (name === 'payload') return;
   const advice = adviceForField(message.payload, name) ?? ADVICE.find(([names]) => names.test(name))?.[1];
-  if (advice && isCalledByOwnCode()) throw new TypeError(`a message has no "${name}": ${advice}`);
+  if (advice && isCalledByOwnCode()) throw new Refusal(`a message has no "${name}": ${advice}`);
 });
 
 const PAYLOAD = withFallback(Uint8Array.prototype, (payload: Uint8Array, name) => {
   const advice = adviceForField(payload, name);
-  if (advice && isCalledByOwnCode()) throw new TypeError(`message.payload is bytes: ${advice}`);
+  if (advice && isCalledByOwnCode()) throw new Refusal(`message.payload is bytes: ${advice}`);
 });
 
 Object.defineProperties(PAYLOAD, {
@@ -62,7 +63,7 @@ Object.defineProperties(PAYLOAD, {
   toString: {
     value(this: Uint8Array, encoding = 'utf8'): string {
       if (/^utf-?8$/i.test(encoding)) return decode(this);
-      throw new TypeError('message.payload is no Buffer: use its toBase64() or toHex()');
+      throw new Refusal('message.payload is no Buffer: use its toBase64() or toHex()');
     },
   },
   toJSON: {
@@ -95,7 +96,7 @@ export function completeMessage(message: Message): void {
 export function jsonOf(message: Message): unknown {
   // A cancel would dead-letter every message for the handler's mistake.
   if (typeof message?.payload !== 'object')
-    throw new TypeError('jsonOf takes the message: write jsonOf(message), or response.json()');
+    throw new Refusal('jsonOf takes the message: write jsonOf(message), or response.json()');
   return parsePayload(message.payload);
 }
 

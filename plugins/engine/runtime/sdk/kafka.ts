@@ -1,7 +1,7 @@
 // The options of a Kafka record. The released WIT record can't get new fields, so they are passed as reserved headers.
 import type { KafkaOptions } from 'outboxd';
 import type { Pairs } from '../host.ts';
-import { host } from '../host.ts';
+import { host, Refusal } from '../host.ts';
 
 const isSchema = (value: unknown) => typeof value === 'string';
 
@@ -20,10 +20,10 @@ export function kafkaHeaders(options: KafkaOptions, known: string): Pairs {
   const headers: Pairs = [];
   for (const [name, value] of Object.entries(options)) {
     const option = OPTIONS[name];
-    if (!option) throw new TypeError(`unknown option "${name}"; known: ${known}, ${Object.keys(OPTIONS).join(', ')}`);
+    if (!option) throw new Refusal(`unknown option "${name}"; known: ${known}, ${Object.keys(OPTIONS).join(', ')}`);
     if (value === undefined || value === null) continue;
     const [header, expected, isValid] = option;
-    if (!isValid(value)) throw new TypeError(`${name} must be ${expected}`);
+    if (!isValid(value)) throw new Refusal(`${name} must be ${expected}`);
     headers.push([`outboxd:kafka-${header}`, String(value)]);
   }
   return headers;
@@ -34,7 +34,7 @@ export function withBinaryKey(key: Uint8Array, options: KafkaOptions): KafkaOpti
   try {
     return { ...options, key: host.decodeUtf8(key, true) };
   } catch {
-    if (options.keyConverter) throw new TypeError('a binary key has no keyConverter: leave it out');
+    if (options.keyConverter) throw new Refusal('a binary key has no keyConverter: leave it out');
     return { ...options, key: key.toHex(), keyConverter: 'hex' };
   }
 }

@@ -1,6 +1,6 @@
 // The module `outboxd`. Its documentation is in outboxd.d.ts, which handlers' editors read.
 import type { BrokerMessage, Delay, Failure, Outcome } from 'outboxd';
-import { host, requireMessage, requireRelay, state, warn } from '../host.ts';
+import { host, Refusal, requireMessage, requireRelay, state } from '../host.ts';
 import { withPlace } from '../places.ts';
 import { console } from '../web/console.ts';
 import { randomUUID } from '../web/crypto.ts';
@@ -12,7 +12,7 @@ import { idempotencyKey } from './requests.ts';
 import { readSecret, secret, signJwt } from './secrets.ts';
 
 /** The prefix of the reserved keys that return a setting's type. See wit/README.md. */
-const SETTING_TYPE = 'outboxd:setting-type:';
+export const SETTING_TYPE = 'outboxd:setting-type:';
 
 /** Keeps a failure that the handler has to pass on, so that outcomes.ts can tell whether it did. */
 function tracked(failure: Failure): Failure {
@@ -23,20 +23,15 @@ function tracked(failure: Failure): Failure {
 
 function retry(reason: unknown, delay?: Delay): Failure {
   if (typeof reason === 'function')
-    throw new TypeError('retry calls no function: call it yourself, and throw retry(reason) if it fails');
+    throw new Refusal('retry calls no function: call it yourself, and throw retry(reason) if it fails');
   const afterMs = failures.millisecondsOf(delay);
-  const isIgnored = delay === undefined || delay === null ? resemblesDelay(reason) : afterMs === undefined;
-  if (!isIgnored) return tracked(failures.retry(reason, afterMs));
+  const isIgnored = delay !== undefined && delay !== null && afterMs === undefined;
   // An exception would turn a target's outage into a fault of the plugin.
-  const advice = withPlace("the delay was ignored: write retry(reason, '30s')");
-  return tracked(failures.retry(`${failures.textOf(reason)} (${advice})`));
-}
-
-/** Returns whether a delay seems to have been passed as the reason. A number that could be an HTTP status doesn't count. */
-function resemblesDelay(reason: unknown): boolean {
-  if (typeof reason === 'number') return reason < 100 || reason > 599;
-  if (typeof reason === 'string') return reason.length < 20 && failures.millisecondsOf(reason) !== undefined;
-  return !(reason instanceof Error) && Object.keys(reason ?? {}).some((name) => /^(after|delay)/.test(name));
+  const advice = isIgnored ? ` (${withPlace("the delay was ignored: write retry(reason, '30s')")})` : '';
+  // A small number may be meant as seconds. As milliseconds, it would use up all attempts during a short outage.
+  const isSmall = typeof delay === 'number' && delay < 1000;
+  state.pendingRetry = failures.retry(failures.textOf(reason) + advice, isSmall ? undefined : afterMs);
+  return tracked(state.pendingRetry as Failure);
 }
 
 function throttled(reason: unknown, delay?: Delay): Failure {
@@ -53,18 +48,9 @@ function sendAllToBroker(broker: string, messages: BrokerMessage[]): Outcome[] {
   return sendAll(broker, messages).map((failure) => failure && tracked(failure));
 }
 
-function setting(name: string, fallback?: unknown): string {
-  const text = settingText(name, fallback);
-  if ((text === 'true' || text === 'false') && host.setting(SETTING_TYPE + name) === 'boolean') {
-    const advice = `use typedSetting("${name}"), or if you compare strings, quote the value in the manifest`;
-    warn(`setting("${name}") returns the manifest's boolean as a string, and "false" is truthy: ${advice}`);
-  }
-  return text;
-}
-
 /** The manifest decides the type, since a value from outboxd.toml or a test case is always a string. */
 function typedSetting<T>(name: string, fallback?: unknown): T {
-  const text = settingText(name, fallback);
+  const text = setting(name, fallback);
   const type = host.setting(SETTING_TYPE + name);
   if (type === undefined)
     throw failures.retry(`the type of "${name}" is unknown: give it a value in the manifest's [settings], or upgrade this relay`);
@@ -75,7 +61,7 @@ function typedSetting<T>(name: string, fallback?: unknown): T {
   throw failures.retry(`the setting "${name}" is not a valid ${type}: correct it, or read it with setting()`);
 }
 
-function settingText(name: string, fallback: unknown): string {
+function setting(name: string, fallback?: unknown): string {
   requireRelay('setting()');
   const value = host.setting(String(name));
   if (value !== undefined) return value;

@@ -1,4 +1,5 @@
 // The body of a Request or Response.
+import { Refusal } from '../host.ts';
 import { Blob, isBlobLike } from './blob.ts';
 import { bytesOf, decode, encode, isBufferSource } from './bytes.ts';
 import type { Field } from './form_data.ts';
@@ -118,12 +119,13 @@ function convert(body: NonNullable<unknown>): [Content, string?] {
   if (isBlobLike(body)) return [async () => new Uint8Array(await body.arrayBuffer()), body.type];
   const tag = (body as Record<symbol, unknown>)[Symbol.toStringTag];
   if (tag === 'URLSearchParams') return [encode(String(body)), `${FORM_TYPE};charset=UTF-8`];
-  if (tag === 'FormData') {
+  // The package form-data has that tag too, but is a stream.
+  if (tag === 'FormData' && Symbol.iterator in body) {
     const fields = [...(body as Iterable<[string, Field]>)];
     const boundary = `outboxd-${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}`;
     return [() => multipart(fields, boundary), `multipart/form-data; boundary=${boundary}`];
   }
-  if (isStream(body)) return [() => readAll(body)];
+  if (isStream(body)) return [() => readAll(body), Object(body).getHeaders?.()['content-type']];
   // The standard would send "[object Object]".
-  throw new TypeError('a body must be a string, bytes, a Blob, a form or a stream: convert an object with JSON.stringify');
+  throw new Refusal('a body must be a string, bytes, a Blob, a form or a stream: convert an object with JSON.stringify');
 }

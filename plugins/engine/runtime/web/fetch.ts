@@ -1,9 +1,9 @@
 // Request, Response and `fetch`.
 import type { Exchanged, PackedHeaders } from '../host.ts';
-import { host, state } from '../host.ts';
+import { host, Refusal, state } from '../host.ts';
 import { isCalledByOwnCode } from '../places.ts';
 import type { Outgoing } from '../sdk/requests.ts';
-import { expectCheck } from '../sdk/requests.ts';
+import { expectCheck, isWrite } from '../sdk/requests.ts';
 import { AbortSignal } from './abort.ts';
 import type { Content } from './body.ts';
 import { Body, contentOf, setContent, share, TEXT_TYPE, take } from './body.ts';
@@ -90,7 +90,7 @@ export class Request extends Body {
     this.#options = init instanceof Request ? init.#options : source ? { ...source.#options, ...init } : init;
     const content = contentOf(body, this.#headers) ?? (bodySource ? take(bodySource) : null);
     if (content !== null && (this.#method === 'GET' || this.#method === 'HEAD')) {
-      throw new TypeError(`a ${this.#method} request cannot have a body`);
+      throw new Refusal(`a ${this.#method} request cannot have a body`);
     }
     setContent(this, content);
   }
@@ -173,7 +173,7 @@ export class Response extends Body {
   }
 
   get status(): number {
-    state.unchecked?.delete(this);
+    state.unread?.delete(this);
     return this.#status;
   }
 
@@ -182,7 +182,7 @@ export class Response extends Body {
   }
 
   get ok(): boolean {
-    state.unchecked?.delete(this);
+    state.unread?.delete(this);
     return this.#status >= 200 && this.#status < 300;
   }
 
@@ -212,8 +212,10 @@ export class Response extends Body {
 }
 
 export async function fetch(input: unknown, init?: RequestInit): Promise<Response> {
-  if (init && !(init instanceof Request) && (init.json ?? init.data) && init.body === undefined && isCalledByOwnCode())
-    throw new TypeError('fetch has no option `json` or `data`: write body: JSON.stringify(value), or use post');
+  // A wrapper may pass its own options along, such as `json: true`, or the `data` that it has put into a GET's query.
+  const hasData = init?.body === undefined && typeof (init?.json ?? init?.data ?? 0) === 'object';
+  if (hasData && isWrite(init?.method?.toUpperCase() ?? 'GET') && isCalledByOwnCode())
+    throw new Refusal('fetch has no option `json` or `data`: write body: JSON.stringify(value), or use post');
   const plain = plainRequest(input, init);
   if (plain) return responseOf(plain, await send(plain, init?.signal ?? undefined), false);
 
@@ -226,7 +228,7 @@ export async function fetch(input: unknown, init?: RequestInit): Promise<Respons
   // Unlike in the standard, redirects are not followed by default: a redirect to a login page would count as a delivery.
   if (redirectOf(request) === 'follow') {
     const [last, response] = await follow(outgoing, signalOf(request));
-    return responseOf({ ...last, method: outgoing.method }, response, last.url !== outgoing.url);
+    return responseOf(last, response, last.url !== outgoing.url);
   }
   const response = await send(outgoing, signalOf(request));
   if (redirectOf(request) === 'error' && REDIRECTS.includes(response[0])) {

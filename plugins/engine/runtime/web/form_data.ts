@@ -1,4 +1,5 @@
 // FormData, and its encoding as multipart/form-data.
+import { Refusal } from '../host.ts';
 import type { BlobLike } from './blob.ts';
 import { Blob, File, isBlobLike } from './blob.ts';
 import { concat, encode } from './bytes.ts';
@@ -18,7 +19,7 @@ export class FormData extends PairList<Field> {
 
 function fieldOf(value: unknown, fileName: string | undefined): Field {
   if (!isBlobLike(value)) {
-    if (fileName !== undefined) throw new TypeError('a form field with a file name must be a Blob: write new Blob([bytes])');
+    if (fileName !== undefined) throw new Refusal('a form field with a file name must be a Blob: write new Blob([bytes])');
     return stringOf(value);
   }
   if (value.name !== undefined && fileName === undefined) return value;

@@ -1,5 +1,6 @@
 // The class Headers of the Fetch standard.
 import type { Pairs } from '../host.ts';
+import { Refusal } from '../host.ts';
 
 const NAME = /^[!#$%&'*+.^`|~\w-]+$/;
 const LINE_BREAK = /[\0\r\n]/;
@@ -29,9 +30,9 @@ export class Headers {
 
   constructor(init?: unknown) {
     if (init === undefined) return;
-    if (typeof init !== 'object' || init === null) throw new TypeError('headers must be an object or a list of pairs');
+    if (typeof init !== 'object' || init === null) throw new Refusal('headers must be an object or a list of pairs');
     for (const pair of Symbol.iterator in init ? (init as Iterable<unknown[]>) : Object.entries(init)) {
-      if (pair.length !== 2) throw new TypeError('each header needs a name and a value');
+      if (pair.length !== 2) throw new Refusal('each header needs a name and a value');
       const name = nameOf(pair[0]);
       this.#add(name, checkedValue(name, pair[1]));
     }
@@ -106,7 +107,7 @@ function joined(name: string, values: string[]): string {
 
 function nameOf(name: unknown): string {
   const text = `${name}`;
-  if (!NAME.test(text)) throw new TypeError(`${JSON.stringify(text)} is not a valid header name`);
+  if (!NAME.test(text)) throw new Refusal(`${JSON.stringify(text)} is not a valid header name`);
   return text.toLowerCase();
 }
 
@@ -114,6 +115,6 @@ function nameOf(name: unknown): string {
 function checkedValue(name: unknown, value: unknown): string {
   const given = `${value}`;
   const text = given.trim() === given ? given : given.replace(PADDING, '');
-  if (LINE_BREAK.test(text)) throw new TypeError(`the value of the header "${name}" contains a line break or NUL`);
+  if (LINE_BREAK.test(text)) throw new Refusal(`the value of the header "${name}" contains a line break or NUL`);
   return text;
 }

@@ -30,8 +30,11 @@ function parse(input: unknown, reviver?: Replacer): unknown {
 function parseExactly(text: string): unknown {
   return builtIn.parse(text, function (name, value, { source }) {
     if (typeof value !== 'number' || source.length < LONG_NUMBER_LENGTH_MIN) return value;
-    if (/^-?\d+$/.test(source)) return Number.isSafeInteger(value) ? value : BigInt(source);
-    remember(this, name, source);
+    if (!/^-?\d+$/.test(source)) remember(this, name, source);
+    else if (!Number.isSafeInteger(value)) {
+      state.bigintField = name.slice(0, 100);
+      return BigInt(source);
+    }
     return value;
   });
 }
@@ -52,12 +55,14 @@ function stringify(value: unknown, replacer?: Replacer | string[] | null, space?
   // A replacer may have state, so it must not run twice.
   if (!state.decimals && typeof replacer !== 'function') {
     try {
-      return builtIn.stringify(value, replacer, space);
+      state.lastJson = builtIn.stringify(value, replacer, space);
+      return state.lastJson;
     } catch (error) {
       if (!/bigint/i.test(Object(error).message)) throw error;
     }
   }
-  return stringifyExactly(value, replacer, space);
+  state.lastJson = stringifyExactly(value, replacer, space);
+  return state.lastJson;
 }
 
 function stringifyExactly(value: unknown, replacer?: Replacer | string[] | null, space?: string | number): string | undefined {

@@ -11,6 +11,12 @@ interface Controller {
   close(): void;
 }
 
+/** A Node.js stream of the old kind, which can't be iterated. The package form-data is one. */
+interface Emitter {
+  on(event: string, listener: (value: unknown) => void): Emitter;
+  resume(): void;
+}
+
 type StreamClass = new (source: object, strategy: object) => Stream;
 
 /** Returns a stream that calls `read` at its first read. */
@@ -34,19 +40,18 @@ function onlyCancellable(cancel?: () => void): Stream {
   return Object.assign({ locked: false, cancel: async () => cancel?.() }, readers);
 }
 
-export function isStream(value: object): value is Stream | AsyncIterable<unknown> {
-  return typeof (value as Stream).getReader === 'function' || Symbol.asyncIterator in value;
+export function isStream(value: object): value is Stream | AsyncIterable<unknown> | Emitter {
+  return typeof (value as Stream).getReader === 'function' || Symbol.asyncIterator in value || 'pipe' in value;
 }
 
 /** Reads a web stream, a Node.js stream or an async generator to its end. */
-export async function readAll(stream: Stream | AsyncIterable<unknown>): Promise<Uint8Array> {
+export async function readAll(stream: Stream | AsyncIterable<unknown> | Emitter): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   const add = (chunk: unknown): number => chunks.push(typeof chunk === 'string' ? encode(chunk) : bytesOf(chunk).slice());
   if ('getReader' in stream) {
     const reader = stream.getReader();
     for (let next = await reader.read(); !next.done; next = await reader.read()) add(next.value);
-  } else {
-    for await (const chunk of stream) add(chunk);
-  }
+  } else if (Symbol.asyncIterator in stream) for await (const chunk of stream) add(chunk);
+  else await new Promise((resolve, reject) => stream.on('data', add).on('end', resolve).on('error', reject).resume());
   return concat(chunks);
 }

@@ -4,7 +4,7 @@ import type { Exchanged, Pairs } from '../host.ts';
 import { host, state } from '../host.ts';
 import { noResponse, retry, tagOf } from '../sdk/failures.ts';
 import type { Outgoing } from '../sdk/requests.ts';
-import { headerOf, noteStart, start } from '../sdk/requests.ts';
+import { headerOf, noteNoResponse, noteStart, start } from '../sdk/requests.ts';
 import type { AbortSignal } from './abort.ts';
 import { deadlines } from './abort.ts';
 
@@ -30,7 +30,8 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
   const id = start(outgoing, timeoutMs);
   const noteEnd = noteStart(outgoing.method);
 
-  return new Promise((resolve, reject) => {
+  return new Promise((resolve, rejectPromise) => {
+    const reject = (error: unknown): void => rejectPromise(noteNoResponse(error, outgoing.url));
     const abort = (): void => {
       abortRequest(id);
       reject(withCause(signal?.reason));

@@ -10,13 +10,16 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports import context, store
 
-from . import environment, exact_json, places, unchecked
-from .answers import Failure, cancel, no_answer, retry, throttled
+from . import exact_json, unchecked
+from .answers import Failure, cancel, no_answer, retry, throttled, well_formed
 from .headers import ResponseHeaders
 from .host_log import log
 from .messages import (
+    JSON_TYPE,
     BrokerMessage,
+    Bytes,
     Message,
+    as_json,
     is_encoded,
     pairs_of,
     publish,
@@ -28,6 +31,7 @@ from .messages import (
     write_to_redis,
 )
 from .placeholders import secret, with_marker
+from .places import refusal
 from .sender import idempotency_key, retry_after_ms, send, why_incomplete
 from .signing import read_secret, sign_jwt
 
@@ -63,13 +67,9 @@ Headers = Mapping[str, str]
 # Followed by a setting's name, it is a key that wit/README.md reserves.
 SETTING_TYPE = "outboxd:setting-type:"
 PARSERS = {"boolean": {"true": True, "false": False}.__getitem__, "integer": int, "float": float, "string": str}
-# Options of other HTTP clients, which would be sent as headers.
-OPTIONS = {"content_type", "idempotency_key", "method", "retries", "timeout"}
-USUAL_HEADERS = {"authorization", "content-type", "idempotency-key"}
-HEADER_VALUE = re.compile("Bearer |Basic |application/")
+# Types whose bodies can't be JSON.
+FORM_OR_XML = re.compile(r"form-(data|urlencoded)|[/+]xml\b")
 CHARSET = re.compile(r'charset="?([\w.:-]+)', re.IGNORECASE)
-# `json.dumps` would write NaN, which is not JSON.
-ENCODER = json.JSONEncoder(allow_nan=False)
 
 
 @dataclass
@@ -113,7 +113,7 @@ class Unreadable(Answer):
 def json_of(message: Message) -> Any:
     """The payload. If it is not valid JSON the message is cancelled."""
     if not hasattr(message, "payload"):
-        raise TypeError("json_of takes the message: write json_of(message), or response.json()")
+        raise refusal("json_of takes the message: write json_of(message), or response.json()")
     try:
         return exact_json.loads(message.payload)
     except ValueError as error:
@@ -122,16 +122,15 @@ def json_of(message: Message) -> Any:
 
 def setting(name: str) -> str:
     """Returns a value of `[settings]` in the manifest, always as a string. Retries the message if it is missing."""
-    text = setting_text(name)
-    if text in ("true", "false") and store.get(SETTING_TYPE + name) == "boolean":
-        advice = f'use typed_setting("{name}"), or if you compare strings, quote the value in the manifest'
-        places.warn(f'setting("{name}") returns the manifest\'s boolean as a string, and "false" is truthy: {advice}')
-    return text
+    value = store.get(name)
+    if value is None:
+        raise retry(f'the manifest has no "{name}" in [settings]')
+    return with_marker(value)
 
 
 def typed_setting(name: str) -> Any:
     """Like `setting`, but returns a bool, an int or a float if the manifest has one."""
-    text = setting_text(name)
+    text = setting(name)
     # The manifest decides, since a value from outboxd.toml or a test case is always a string.
     kind = store.get(SETTING_TYPE + name)
     if kind is None:
@@ -140,13 +139,6 @@ def typed_setting(name: str) -> Any:
         return PARSERS[kind](text)
     except KeyError, ValueError:
         raise retry(f'the setting "{name}" is not a valid {kind}: correct it, or read it with setting()') from None
-
-
-def setting_text(name: str) -> str:
-    value = store.get(name)
-    if value is None:
-        raise retry(f'the manifest has no "{name}" in [settings]')
-    return with_marker(value)
 
 
 def outbox_name() -> str | None:
@@ -160,28 +152,21 @@ def get(url: str, headers: Headers | None = None, *, timeout: float | None = Non
 
 def post(url: str, value: Any, headers: Headers | None = None, *, timeout: float | None = None) -> Answer:
     """POSTs a value as JSON. Bytes, such as `message.payload`, are sent unchanged."""
-    pairs = pairs_of(headers) if headers else []
-    types = [text for name, text in pairs if name.lower() == "content-type"]
-    if not types:
-        pairs.insert(0, ("content-type", "application/json"))
-    if isinstance(value, (bytes, bytearray, memoryview)):
+    pairs = pairs_of(headers)
+    kind = next((text.lower() for name, text in pairs if name.lower() == "content-type"), None)
+    if kind is None:
+        pairs.insert(0, ("content-type", JSON_TYPE))
+    if isinstance(value, Bytes):
         return exchange("POST", url, pairs, bytes(value), timeout)
-    if types and "json" not in types[0] and (isinstance(value, str) or "form" in types[0] or "xml" in types[0]):
-        raise TypeError(f'post sends JSON, not {types[0]}: encode the body, and use request("POST", url, headers, body)')
+    if kind and "json" not in kind and (isinstance(value, str) or FORM_OR_XML.search(kind)):
+        raise refusal(f'post sends JSON, not {kind}: encode the body, and use request("POST", url, headers, body)')
     if is_encoded(value):
-        raise TypeError("the body is already JSON, and post would encode it again: leave out json.dumps")
-    if headers and isinstance(value, dict) and is_headers(value):
-        raise TypeError("the body of post looks like its headers: write post(url, value, headers)")
-    return exchange("POST", url, pairs, ENCODER.encode(value).encode(), timeout)
-
-
-def is_headers(value: dict[object, object]) -> bool:
-    # An `authorization` may be a payment's.
-    return all(str(name).lower() in USUAL_HEADERS for name in value) and bool(HEADER_VALUE.search(str(value)))
+        raise refusal("the body is already JSON, and post would encode it again: leave out json.dumps")
+    return exchange("POST", url, pairs, as_json(value, (", ", ": ")), timeout)
 
 
 def request(
-    method: str, url: str, headers: Headers | None = None, body: str | bytes = b"", *, timeout: float | None = None
+    method: str, url: str, headers: Headers | None = None, body: str | bytes | None = None, *, timeout: float | None = None
 ) -> Answer:
     """Sends a request and returns the answer, whatever its status. If none comes the message is tried again.
 
@@ -189,24 +174,19 @@ def request(
     `timeout` is in seconds.
     """
     if not isinstance(method, str) or "/" in method:
-        raise TypeError("the method is missing: write request(method, url, headers, body)")
-    if not isinstance(body, (str, bytes, bytearray, memoryview)):
-        raise TypeError("the body must be a string or bytes: convert an object with json.dumps")
-    return exchange(
-        method, url, pairs_of(headers) if headers else [], body.encode() if isinstance(body, str) else bytes(body), timeout
-    )
+        raise refusal("the method is missing: write request(method, url, headers, body)")
+    if not isinstance(body, str | Bytes | None):
+        raise refusal("the body must be a string or bytes: convert an object with json.dumps")
+    content = well_formed(body).encode() if isinstance(body, str) else bytes(body or b"")
+    return exchange(method, url, pairs_of(headers), content, timeout)
 
 
 def exchange(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> Answer:
     require_strings(url=url)
-    for name, value in headers:
-        # A handler may forward the headers of its message.
-        if name in OPTIONS and not any((name, value) in list(each.headers) for each in environment.messages):
-            raise TypeError(f'"{name}" is not an option: pass timeout= as a keyword, or capitalize a header\'s name')
     try:
         answer = send(method, url, headers, body, timeout)
     except Err as error:
-        raise no_answer(error) from None
+        raise no_answer(error, url) from None
     came = dict(answer.headers)
     content, problem = answer.body, why_incomplete(answer)
     encoding = came.get("content-encoding", "").lower()

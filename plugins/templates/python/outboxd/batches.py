@@ -17,10 +17,10 @@ def outcomes_of(result: object, count: int) -> list[Failure | None]:
     if isinstance(result, list | tuple):
         entries = cast(Sequence[object], result)
         if len(entries) != count:
-            traps.trap(f"handle_batch returned {len(entries)} outcomes for a batch of {count}: {ADVICE}")
+            traps.refuse(f"handle_batch returned {len(entries)} outcomes for a batch of {count}: {ADVICE}")
         if any(entry is None for entry in entries):
             # Ending the call for one message's exception would send the delivered ones again.
-            entries = [retry_if_unexpected(entry) for entry in entries]
+            entries = [failure_of(it) or retry(raised_text(it)) if isinstance(it, BaseException) else it for it in entries]
         return [outcome_of(entry, "a list that contains ") for entry in entries]
     outcome = outcome_of(result, "")
     # A cancel may be meant for one message, as that of `json_of` is, and must not dead-letter the others.
@@ -29,13 +29,9 @@ def outcomes_of(result: object, count: int) -> list[Failure | None]:
     return [outcome] * count
 
 
-def retry_if_unexpected(entry: object) -> object:
-    return (failure_of(entry) or retry(raised_text(entry))) if isinstance(entry, BaseException) else entry
-
-
 def outcome_of(value: object, where: str) -> Failure | None:
     if value is None:
         return None
     if isinstance(value, BaseException):
-        return failure_of(value) or traps.trap(raised_text(value))
-    traps.trap(f"handle_batch returned {where}{value!r:.200}: {ADVICE}")
+        return failure_of(value) or traps.trap_for(value)
+    traps.refuse(f"handle_batch returned {where}{value!r:.200}: {ADVICE}")

@@ -4,31 +4,27 @@ import asyncio
 import contextlib
 import inspect
 import logging
+import re
 import sys
 import warnings
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from . import discards, environment, unchecked
+from . import discards, exact_json, places, unchecked
 from .loop import Loop, Unsettled, errors, futures, starts
 
 # How many timers may start after the handler has returned.
 LATE_TIMERS_MAX = 1000
 
 
-class Unawaited(Exception):
-    """A coroutine was made and dropped: nothing of it ever ran."""
-
-
 def run(handle: Callable[[Any], object], message: Any) -> object:
-    """Returns the handler's result. An error that nobody awaited is raised: it must not count as delivered."""
+    """Returns the handler's result, and leaves the errors that nothing awaited in `errors`."""
     # The interpreter calls us from within a loop of its own, which knows no timers.
     outer = asyncio.events._get_running_loop()
     asyncio.events._set_running_loop(None)
-    for earlier in dropped, errors, futures, starts, discards.freed, discards.caught, environment.missing:
+    for earlier in dropped, errors, futures, starts, discards.freed, exact_json.decimals:
         earlier.clear()
-    unchecked.begin_call()
-    environment.messages = message if isinstance(message, tuple) else (message,)
+    unchecked.call = unchecked.Call()
     sys.set_coroutine_origin_tracking_depth(1)
     try:
         returned = handle(message)
@@ -37,11 +33,10 @@ def run(handle: Callable[[Any], object], message: Any) -> object:
     finally:
         asyncio.events._set_running_loop(outer)
     if dropped:
-        raise Unawaited(dropped[0])
+        text = re.sub(r"\nCoroutine created at .*", "; write `await` before its call", dropped[0])
+        raise places.refusal(RuntimeError(text.replace('"/0/', '"')))
     # `_log_traceback` says that nobody has asked for the error.
     errors.extend(error for future in futures if future._log_traceback and (error := future.exception()))
-    if errors:
-        raise errors[0]
     return returned
 
 
@@ -79,7 +74,7 @@ def fire_timers(loop: Loop) -> None:
     while timers := loop.timers():
         timer = timers[0]
         if len(fired) > len(first) + LATE_TIMERS_MAX:
-            raise RuntimeError("timers keep starting new timers after handle has returned: cancel them")
+            raise places.refusal(RuntimeError("timers keep starting new timers after handle has returned: cancel them"))
         call = (timer._callback, timer._args)
         if call in fired and not any(timer is each for each in first):
             logging.getLogger("outboxd").warning("a repeating timer was stopped after handle: await its work, or cancel it")

@@ -24,8 +24,6 @@ class Site(NamedTuple):
 
 # This call's failures that were freed without being raised: their text, where they were created, and where they were freed.
 freed: list[tuple[str, Site, Site | None]] = []
-# Those that were freed after they were raised: their number, their name, and where they were created.
-caught: list[tuple[int, str, Site]] = []
 
 
 def site_of(frame: FrameType | None) -> Site | None:
@@ -45,11 +43,8 @@ def ignores_result(call: Site) -> bool:
     if after and after.opname == "STORE_FAST":
         read = (each.argval for each in code if "LOAD_FAST" in each.opname)
         return not any(after.argval in (names if isinstance(names, tuple) else [names]) for names in read)
-    return after is not None and after.opname == "POP_TOP" and not is_yield(call)
-
-
-def is_yield(call: Site) -> bool:
-    return next(each for each in instructions(call.code) if each.offset > call.offset).opname == "YIELD_VALUE"
+    is_yield = next(each for each in code if each.offset > call.offset).opname == "YIELD_VALUE"
+    return after is not None and after.opname == "POP_TOP" and not is_yield
 
 
 @functools.cache

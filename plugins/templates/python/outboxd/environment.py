@@ -2,9 +2,8 @@
 
 import functools
 import os
-import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from wit_world.imports import store
@@ -14,9 +13,6 @@ from . import placeholders, places
 TOO_EARLY = "was read at the top level, which runs during the build: read it inside handle, or use secret(name)"
 # Stands for a copy of all variables.
 ALL = ""
-IDENTIFYING = re.compile("auth|key|token", re.IGNORECASE)
-BLANK = re.compile(r"(?:^|[/= -])(None)(?:$|[/&?])|(?:/|Bearer )((?:\{|%7B)[a-z_]+)")
-BLANK_IN_BODY = re.compile(r'[/=](None)\b|"(None)/')
 
 # SDKs look for their settings in the home folder, and boto3 would ask a metadata service for credentials.
 defaults = {"HOME": "/nonexistent", "AWS_EC2_METADATA_DISABLED": "true"}
@@ -24,10 +20,6 @@ defaults = {"HOME": "/nonexistent", "AWS_EC2_METADATA_DISABLED": "true"}
 assigned: dict[str, str] = {}
 # What the top level has read in vain: the error in case a relay has it, and whether the project itself asked.
 early_reads: dict[str, tuple[str, bool]] = {}
-# What the project has not found in this call.
-missing: list[str] = []
-# The messages of this call.
-messages: Sequence[Any] = ()
 
 Base: Any = type(os.environ)
 
@@ -88,7 +80,6 @@ class InCall(Base):
             return super().__getitem__(name)
         except KeyError as error:
             if is_read_by_project():
-                missing.append(name)
                 error.add_note("os.environ has only the manifest's [settings] and [grants.secrets]: add it there")
             raise
 
@@ -118,26 +109,5 @@ def check_early_reads() -> None:
         has_any = name == ALL and (store.get_all() or secret_names())
         if has_any or store.get(name) is not None or (is_own and name in secret_names()):
             if is_own:
-                raise RuntimeError(text)
+                raise places.refusal(RuntimeError(text))
             places.warn(text)
-
-
-def check_for_blanks(url: str, headers: list[tuple[str, str]], body: bytes) -> None:
-    """Warns if a request contains what a missing value or a string without its `f` turns into."""
-    # In other headers and in a body, the word may be meant.
-    parts = [("URL", url), *((f"header {name!r}", value) for name, value in headers if missing or IDENTIFYING.search(name))]
-    if missing:
-        parts.append(("body", body.decode("latin-1")))
-    for part, text in parts:
-        found = (BLANK_IN_BODY if part == "body" else BLANK).search(text)
-        blank = found and found[found.lastindex or 0]
-        if not blank or any(blank in f"{each.key or ''} {each.headers} {each.payload}" for each in messages):
-            continue
-        if blank != "None":
-            advice = "write an f before the string"
-        elif missing:
-            advice = f"os.environ lacks {missing[-1]}; add it to [settings] or [grants.secrets]"
-        else:
-            advice = "check the name of the field, or get the value from setting(name) or secret(name)"
-        places.warn(places.with_place(f'a request\'s {part} contains "{blank}": {advice}'))
-        return

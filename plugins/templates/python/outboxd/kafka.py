@@ -3,6 +3,8 @@
 from dataclasses import dataclass, fields
 from typing import Literal
 
+from .places import refusal
+
 KeyConverter = Literal["string", "json", "hex"]
 ValueConverter = Literal["string", "json"]
 
@@ -30,7 +32,7 @@ def key_and_headers(key: object, options: KafkaOptions) -> tuple[object, list[tu
             key = key.decode()
         except UnicodeDecodeError:
             if options.key_converter:
-                raise TypeError("a binary key has no key_converter: leave it out") from None
+                raise refusal("a binary key has no key_converter: leave it out") from None
             key = key.hex()
             given["key_converter"] = "hex"
     return key, [header_of(name, value) for name, value in given.items()]
@@ -50,4 +52,4 @@ def header_of(name: str, value: object) -> tuple[str, str]:
             expected = "JSON text"
         case _:
             return f"outboxd:kafka-{name.replace('_', '-')}", str(value)
-    raise TypeError(f"{name} must be {expected}")
+    raise refusal(f"{name} must be {expected}")

@@ -63,11 +63,10 @@ class Loop(asyncio.BaseEventLoop):
             time.sleep(timeout)
         return []
 
-    def _process_events(self, events: list[Any]) -> None:
+    def _process_events(self, *_: object) -> None:
         pass
 
-    def _write_to_self(self) -> None:
-        pass
+    _write_to_self = _process_events
 
     def run_in_executor(self, executor: object, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         """There are no threads: `asyncio.to_thread` does its work at once."""

@@ -2,24 +2,30 @@
 
 import json
 import math
-import sys
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
+from decimal import Decimal
+from enum import Enum
 from typing import Any
+from uuid import UUID
 
 from componentize_py_types import Err
 from wit_world.imports import brokers, context, messages, outbox
 
-from . import exact_json, sender, unchecked
-from .answers import AFTER_MS_MAX, DELAY_ADVICE, Delay, Failure, is_point_in_time, milliseconds_of, not_sent, retry, tracked
+from . import answers, exact_json, sender, unchecked
+from .answers import DELAY_ADVICE, Delay, Failure, milliseconds_of, not_sent, retry, well_formed
 from .headers import MessageHeaders
-from .kafka import KafkaOptions, KeyConverter, ValueConverter, key_and_headers
+from .kafka import NAMES, KafkaOptions, KeyConverter, ValueConverter, key_and_headers
+from .places import refusal
 from .sender import traced
 
 # A mapping, or pairs as in `message.headers`.
 Headers = Mapping[str, str] | Iterable[tuple[str, str]]
 # Only a message whose payload is not JSON has this header.
 CONTENT_TYPE = "outboxd-content-type"
+JSON_TYPE = "application/json"
+Bytes = bytes | bytearray | memoryview
 
 
 class Message(messages.Message):
@@ -27,7 +33,7 @@ class Message(messages.Message):
 
     @property
     def content_type(self) -> str:
-        return dict(self.headers).get(CONTENT_TYPE, "application/json")
+        return dict(self.headers).get(CONTENT_TYPE, JSON_TYPE)
 
 
 def message_of(m: messages.Message) -> Message:
@@ -55,14 +61,7 @@ def send_to_broker(
     by default it follows the destination, key and body. Raises a `cancel` if the message itself is wrong, and a `retry`
     for any other failure. The options from `partition` on are for Kafka.
     """
-    kafka = KafkaOptions(
-        partition=partition,
-        timestamp_ms=timestamp_ms,
-        key_converter=key_converter,
-        key_schema=key_schema,
-        value_converter=value_converter,
-        value_schema=value_schema,
-    )
+    kafka = KafkaOptions(**{name: value for name, value in locals().items() if name in NAMES})
     message = outgoing(destination, body, key, id, headers, kafka)
     require_strings(broker=broker)
     note_end = unchecked.note_start()
@@ -82,16 +81,19 @@ def write_to_redis(
     `unless` exist, nothing is written, and this raises a `retry`.
     """
     require_strings(broker=broker)
-    lists = list(commands)
-    kinds = str, int, float, exact_json.LongFloat
-    if not all(isinstance(words, list | tuple) and all(type(word) in kinds for word in words) for words in lists):
-        raise TypeError('write_to_redis needs commands of strings and numbers, as in [("SET", key, json.dumps(order))]')
+    texts = [[word_of(word) for word in (words if isinstance(words, list | tuple) else [None])] for words in commands]
     if id is None and sender.message_id == "":
-        raise TypeError("in a batch, write_to_redis needs an id")
-    texts = [[str(word) for word in words] for words in lists]
+        raise refusal("in a batch, write_to_redis needs an id")
     body = json.dumps({"commands": texts} | ({"unless": unless} if unless else {}))
     last_key = "".join(texts[-1][1:2]) if texts else ""
     send_to_broker(f"{broker}:commands", last_key, body, id=id or sender.idempotency_key(body))
+
+
+def word_of(word: object) -> str:
+    word = word.value if isinstance(word, Enum) else word
+    if isinstance(word, bool) or not isinstance(word, str | int | float | Decimal | UUID) or word != word:
+        raise refusal('write_to_redis needs commands of strings and numbers, as in [("SET", key, json.dumps(order))]')
+    return exact_json.digits_of(word) or str(word)
 
 
 @dataclass
@@ -114,15 +116,14 @@ def send_all_to_broker(broker: str, batch: Iterable[BrokerMessage]) -> list[Fail
     note_end = unchecked.note_start()
     if not results or not all(isinstance(result, Err) for result in results):
         note_end()
-    caller = sys._getframe(1)
-    return [tracked(not_sent(result.value), caller) if isinstance(result, Err) else None for result in results]
+    return [answers.tracked(not_sent(result.value)) if isinstance(result, Err) else None for result in results]
 
 
 def outgoing(
     destination: str, body: object, key: object, id: str | None, headers: Headers, kafka: KafkaOptions
 ) -> brokers.Outgoing:
     require_strings(destination=destination)
-    sent = None if body is None else bytes_of(body.encode() if isinstance(body, str) else body)
+    sent = None if body is None else bytes_of(well_formed(body).encode() if isinstance(body, str) else body)
     key, options = key_and_headers(key, kafka)
     return brokers.Outgoing(destination, text_of("key", key), text_of("id", id), traced(pairs_of(headers)) + options, sent)
 
@@ -134,7 +135,7 @@ def publish(
     key: str | int | None = None,
     headers: Headers = (),
     delay: Delay | None = None,
-    delay_ms: float = 0,
+    delay_ms: float | None = None,
     content_type: str | None = None,
 ) -> None:
     """Publishes a message in the transaction that marks this one delivered.
@@ -144,23 +145,24 @@ def publish(
     """
     # A handler may forward the headers of a binary message with a JSON payload.
     pairs = [(name, value) for name, value in pairs_of(headers) if name != CONTENT_TYPE]
-    if content_type is not None:
-        if not isinstance(payload, bytes | bytearray):
-            raise TypeError(f"a payload with a content_type must be bytes, not {type(payload).__name__}")
+    if content_type is not None and content_type != JSON_TYPE:
+        payload = well_formed(payload).encode() if isinstance(payload, str) else payload
+        if not isinstance(payload, Bytes):
+            raise refusal(f"a payload of type {content_type} must be bytes or a string")
         pairs.append((CONTENT_TYPE, content_type))
     elif is_encoded(payload):
-        raise TypeError("the payload is already JSON, and publish would encode it again: leave out json.dumps")
+        raise refusal("the payload is already JSON, and publish would encode it again: leave out json.dumps")
     require_strings(topic=topic)
     if delay is not None and delay_ms:
-        raise TypeError("publish has both delay and delay_ms: leave one out")
-    if is_point_in_time(delay or delay_ms):
-        raise TypeError("the delay is a point in time: subtract the current time")
-    ms = milliseconds_of(delay_ms, is_bare=False) if delay is None else milliseconds_of(delay, is_bare=True)
-    if ms is None:
-        raise TypeError(f"the delay is {delay_ms if delay is None else delay!r}: {DELAY_ADVICE}")
-    wait = min(max(math.ceil(ms), 0), AFTER_MS_MAX)
+        raise refusal("publish has both delay and delay_ms: leave one out")
+    if answers.is_point_in_time(delay or delay_ms):
+        raise refusal("the delay is a point in time: subtract the current time")
+    ms = milliseconds_of(delay_ms or 0, is_bare=False) if delay is None else milliseconds_of(delay, is_bare=True)
+    if ms is None or not math.isfinite(ms):
+        raise refusal(f"the delay is {delay_ms if delay is None else delay!r}: {DELAY_ADVICE}")
+    wait = min(max(math.ceil(ms), 0), answers.AFTER_MS_MAX)
     outbox.publish(outbox.NewMessage(topic, text_of("key", key), bytes_of(payload), pairs, wait))
-    unchecked.note_start()()
+    unchecked.call.has_published = True
 
 
 def save(value: object) -> None:
@@ -178,44 +180,45 @@ def saved() -> Any:
 
 
 def bytes_of(value: object) -> bytes:
-    return bytes(value) if isinstance(value, bytes | bytearray) else as_json(value)
+    return bytes(value) if isinstance(value, Bytes) else as_json(value)
 
 
-def as_json(value: object) -> bytes:
-    return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+def as_json(value: object, separators: tuple[str, str] = (",", ":")) -> bytes:
+    try:
+        return json.dumps(value, allow_nan=False, separators=separators).encode()
+    except (TypeError, ValueError) as error:
+        refusal(error)
+        raise
 
 
 def is_encoded(value: object) -> bool:
-    """Returns whether a value is the JSON text of an object or an array."""
-    try:
-        return isinstance(value, str) and isinstance(json.loads(value), dict | list)
-    except ValueError:
-        return False
+    """Returns whether the handler has just encoded an object, or a list of objects. The same text from elsewhere is data."""
+    return isinstance(value, str) and value is exact_json.last_json and bool(re.match(r"(\[\s*)?\{", value))
 
 
 def require_strings(**values: object) -> None:
     """The bindings would crash the interpreter, without naming the value or the line."""
     for name, value in values.items():
         if not isinstance(value, str):
-            raise TypeError(f"the {name} must be a string, not {type(value).__name__}")
+            raise refusal(f"the {name} must be a string, not {type(value).__name__}")
 
 
 def text_of(what: str, value: object, advice: str = "") -> str | None:
     if isinstance(value, dict) or callable(value):
-        raise TypeError(f"the {what} must be a string or a number{advice}")
-    return None if value is None else value.decode() if isinstance(value, bytes) else str(value)
+        raise refusal(f"the {what} must be a string or a number{advice}")
+    return None if value is None else value.decode() if isinstance(value, bytes) else well_formed(str(value))
 
 
-def pairs_of(headers: Headers) -> list[tuple[str, str]]:
+def pairs_of(headers: Headers | None) -> list[tuple[str, str]]:
     """Leaves out headers without a value."""
     if isinstance(headers, (str, bytes)):
-        raise TypeError("the headers must be a dict: check the order of the arguments")
+        raise refusal("the headers must be a dict: check the order of the arguments")
     advice = ": pass the headers themselves, not options"
     return [
         (
             name if isinstance(name, str) else str(name),
-            value if isinstance(value, str) else text_of(f"header {name!r}", value, advice) or "",
+            well_formed(value) if isinstance(value, str) else text_of(f"header {name!r}", value, advice) or "",
         )
-        for name, value in dict(headers).items()
+        for name, value in dict(headers or ()).items()
         if value is not None
     ]

@@ -1,46 +1,36 @@
-"""Checks a delivery for failures that the handler overlooked."""
+"""Checks a success for failures that the handler has overlooked.
 
-from typing import NoReturn
+A discarded `retry` or `cancel` fails the call. The others are only reported, since the host knows which writes were accepted.
+"""
 
 from wit_world.imports import logging
 
-from . import answers, discards, loop, traps, unchecked
+from . import discards, loop, traps, unchecked
 from .answers import Failure
+
+REPORTS_MAX = 100
+DISCARDED = "{} was discarded: raise it, or return it from the handler, at {}"
 
 
 def check_delivery(*, has_failures: bool = False) -> None:
-    """If some messages of a batch have failures, the handler has passed one on."""
     for text, created, freed in discards.freed:
         if discards.ignores_result(created) or (freed and discards.ends_statement(freed)):
-            fail(text, created)
+            traps.refuse(DISCARDED.format(text, created.place()))
     # A task keeps its result alive, so the code that started it decides.
     for task, started in loop.starts:
         result = task.result() if task.done() and not task.cancelled() and not task.exception() else None
         if isinstance(result, Failure) and not result.__traceback__ and discards.ignores_result(started):
-            fail(result.call_text(), result.site or started)
-    if oversight := ignored_response() or (not has_failures and caught_failure()):
-        logging.log(logging.Level.ERROR, "outboxd:warning", oversight)
+            traps.refuse(DISCARDED.format(result.call_text(), (result.site or started).place()))
 
-
-def ignored_response() -> str | None:
-    """A read counts only in a call without writes, where it must be the delivery, as with a gateway that takes GET."""
-    for _, result, method in unchecked.responses.values():
-        if method not in unchecked.READS or not unchecked.has_written:
-            return f"the handler ignored {result}: check the response's status"
-    return None
-
-
-def caught_failure() -> str | None:
-    """A `cancel` counts too, or a message that was given up would be delivered."""
-    if unchecked.failures == unchecked.failures_handled:
-        return None
-    kept = [(each.number, each.kind(), each.site) for each in answers.alive if each.site and each.__traceback__]
-    for number, kind, site in sorted(discards.caught + kept, key=lambda each: each[0]):
-        if number > unchecked.failures_handled:
-            advice = "raise it again, or don't raise it if that work is optional"
-            return f"the handler caught its own {kind}(…) from {site.place()}: {advice}"
-    return None
-
-
-def fail(text: str, site: discards.Site) -> NoReturn:
-    traps.trap(f"{text} was discarded: raise it, or return it from the handler, at {site.place()}")
+    call = unchecked.call
+    # The host would take a read's report for that of a write with the same status.
+    if call.has_write_error:
+        call.unread.pop(id(call.last_read), None)
+    reports = [f"the handler ignored {result}: check the response's status" for _, result in call.unread.values()]
+    reports += [f"the handler ignored {request}: await it, or catch its error" for request in call.unawaited]
+    # A follow-up, or a failure of another message in the batch, shows that the handler has dealt with its retry.
+    if call.pending_retry and not call.has_published and not has_failures:
+        advice = "raise it, or don't create it if that work is optional"
+        reports.append(f"the handler swallowed its own retry(…) from {call.pending_retry.place()}: {advice}")
+    for report in reports[:REPORTS_MAX]:
+        logging.log(logging.Level.ERROR, "outboxd:warning", report)

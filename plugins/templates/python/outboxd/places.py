@@ -1,4 +1,4 @@
-"""Places in the plugin's files, and warnings that name them."""
+"""Places in the plugin's files, and the warnings and errors about mistakes there."""
 
 import re
 import sys
@@ -33,3 +33,10 @@ def with_place(text: str) -> str:
 def warn(text: str) -> None:
     """Reports a likely mistake without failing the call. The relay logs it once, and marks the attempt."""
     host.log(host.Level.WARN, "outboxd:warning", text)
+
+
+def refusal(error: str | Exception) -> Exception:
+    """Marks the error of one of the SDK's own checks. Another attempt would fail in the same way."""
+    error = TypeError(error) if isinstance(error, str) else error
+    vars(error)["is_refusal"] = True
+    return error

@@ -2,23 +2,23 @@
 
 import asyncio
 import math
+import re
 import time
 import uuid
 from email.utils import parsedate_to_datetime
 
-from componentize_py_types import Err
+from componentize_py_types import Err, Result
 from wit_world.imports import context, http, messages, store
 
-from . import environment, unchecked
+from . import places, unchecked
+from .places import refusal
+
+# What a missing field and a template without its `f` turn into.
+MISSING_VALUE = re.compile(r"([/=]|Bearer )None\b|(/|Bearer )(\{|%7B)[a-z_]+")
 
 # Empty in a batch, and None outside a call.
 message_id: str | None = None
-in_flight: dict[int, asyncio.Future[http.Response]] = {}
-
-
-def begin_call(id: str) -> None:
-    global message_id
-    message_id = id
+in_flight: dict[int, asyncio.Future[Result[http.Response, http.HttpError]]] = {}
 
 
 def idempotency_key(name: str, message: messages.Message | None = None) -> str:
@@ -27,16 +27,16 @@ def idempotency_key(name: str, message: messages.Message | None = None) -> str:
     Pass it to an SDK, or send it as the `idempotency-key` header. It is a version 5 UUID of the message's ID and the name.
     In a batch, also pass the message.
     """
-    if not isinstance(name, str) or not name:
-        raise TypeError(f'idempotency_key needs the name of an operation, such as "charge", but got {name!r}')
+    if not isinstance(name, str | int | uuid.UUID) or name == "":
+        raise refusal(f'idempotency_key needs the name of an operation, such as "charge", but got {name!r}')
     if message is not None and not hasattr(message, "id"):
-        raise TypeError(f"the second argument of idempotency_key is a message: put an ID into the name, as in '{name}-7'")
+        raise refusal(f"the second argument of idempotency_key is a message: put an ID into the name, as in '{name}-7'")
     id = message.id if message else message_id
     if id is None:
         raise RuntimeError("idempotency_key is only available inside handle")
     if not id:
-        raise TypeError(f"in a batch, idempotency_key needs the message: write idempotency_key({name!r}, message)")
-    return str(uuid.uuid5(uuid.UUID(id), name))
+        raise refusal(f"in a batch, idempotency_key needs the message: write idempotency_key({name!r}, message)")
+    return str(uuid.uuid5(uuid.UUID(id), name if isinstance(name, str) else str(name)))
 
 
 def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None = None) -> http.Response:
@@ -53,12 +53,14 @@ async def send_async(method: str, url: str, headers: list[tuple[str, str]], body
     id = http.start(request_of(method, url, headers, body, timeout))
     in_flight[id] = asyncio.get_running_loop().create_future()
     try:
-        response = await in_flight[id]
-        note_status(response.status)
-        return response
+        result = await in_flight[id]
     finally:
         if in_flight.pop(id, None):
             http.abort(id)
+    if isinstance(result, Err):
+        raise result
+    note_status(result.value.status)
+    return result.value
 
 
 def wait(seconds: float | None) -> None:
@@ -68,24 +70,16 @@ def wait(seconds: float | None) -> None:
         return
     id, result = finished
     future = in_flight.pop(id)
-    if future.cancelled():
-        return
-    if isinstance(result, Err):
-        future.set_exception(Unsent(result))
-    else:
-        future.set_result(result.value)
-
-
-class Unsent(Exception):
-    """Carries the contract's error through a future, which can't hold that frozen class."""
-
-    def __init__(self, error: Err[http.HttpError]) -> None:
-        self.error = error
+    if not future.cancelled():
+        future.set_result(result)
 
 
 def request_of(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Request:
     """Adds the default headers. A header that the handler sets itself, in any case, replaces ours."""
-    environment.check_for_blanks(url, headers, body)
+    # Such text may also be data, so the request is still sent.
+    if found := MISSING_VALUE.search(f"{url} {[value for _, value in headers if 'Bearer' in value]}"):
+        advice = "check the name of the field or the setting, and write an f before a template"
+        places.warn(places.with_place(f'a request\'s URL or header contains "{found[0]}": {advice}'))
     # The relay replaces this placeholder by the request's default key.
     key = store.get("outboxd:default-key")
     headers = traced(with_default(headers, "idempotency-key", key))
@@ -122,7 +116,7 @@ def retry_after_ms(headers: dict[str, str]) -> int | None:
         return int(value) * 1000 if len(value) < 7 else None
     until, now = (seconds_of(headers.get(name, "")) for name in ("retry-after", "date"))
     wait = (until or 0) - (now or time.time())
-    # A shorter delay would be taken for seconds.
+    # `retry` would ignore a shorter delay.
     return max(int(wait * 1000), 1000) if wait > 0 else None
 
 

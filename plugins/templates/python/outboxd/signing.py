@@ -9,6 +9,7 @@ from componentize_py_types import Err
 from wit_world.imports import secrets
 
 from . import placeholders
+from .places import refusal
 
 Algorithm = Literal["RS256", "PS256", "ES256", "ES384", "EdDSA", "HS256"]
 
@@ -35,7 +36,7 @@ def sign_jwt(
     """Returns a JSON Web Token with exactly these claims. `secret` names the key, and `header` has fields such as `kid`."""
     global has_secrets
     if placeholders.is_in(secret.encode()):
-        raise TypeError("sign_jwt needs the secret's name, not secret(name)")
+        raise refusal("sign_jwt needs the secret's name, not secret(name)")
     parts = [{"typ": "JWT", **(header or {}), "alg": algorithm}, dict(claims)]
     content = b".".join(encoded(json.dumps(part, separators=(",", ":")).encode()) for part in parts)
     has_secrets = True

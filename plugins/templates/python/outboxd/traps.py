@@ -1,13 +1,13 @@
 """The end of a call by a mistake of the plugin's own, with a text for people."""
 
 import os
-import re
 import sys
 import traceback
 from typing import NoReturn
 
+from wit_world.imports import logging
+
 from . import places
-from .calls import Unawaited
 from .hints import hint_for
 from .loop import Unsettled
 
@@ -26,6 +26,24 @@ def trap(text: str) -> NoReturn:
     os._exit(1)
 
 
+def refuse(text: str) -> NoReturn:
+    """Ends the call for a mistake that the SDK has found, and tells the host that repeating the call can't help."""
+    logging.log(logging.Level.CRITICAL, "outboxd:warning", ascii(text))
+    trap(text)
+
+
+def trap_for(error: BaseException) -> NoReturn:
+    """Ends the call for an error that is not a `retry` or a `cancel`."""
+    (refuse if is_refusal(error) else trap)(raised_text(error))
+
+
+def is_refusal(error: BaseException | None, causes_left: int = 16) -> bool:
+    """An error with a hint is Python's own refusal of a misused SDK. A chain of causes can be circular."""
+    if error is None or causes_left < 0:
+        return False
+    return "is_refusal" in vars(error) or bool(hint_for(error)) or is_refusal(error.__cause__, causes_left - 1)
+
+
 def returned_text(value: object) -> str:
     if isinstance(value, BaseException):
         return f"handle returned an error instead of raising it: {text_of(value)}"
@@ -36,8 +54,6 @@ def raised_text(error: BaseException) -> str:
     """The exception, then the places in the project's files that it came by, the innermost first."""
     if isinstance(error, Unsettled):
         return "handle waits for something that never comes: no task and no timer is left that could wake it"
-    if isinstance(error, Unawaited):
-        return re.sub(r"\nCoroutine created at .*", "; write `await` before its call", str(error)).replace('"/0/', '"')
     frames = reversed(traceback.extract_tb(error.__traceback__))
     own = [frame for frame in frames if places.name_of(frame.filename)]
     if len(own) > PLACES_MAX:

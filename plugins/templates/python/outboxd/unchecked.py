@@ -3,53 +3,60 @@
 import functools
 import re
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Any
 
 from . import placeholders
+from .discards import Site
 
 # Statuses below 500 that never mean that a request is done. Others may, as a 409 for a duplicate does.
 NEVER_DONE = (301, 307, 308, 401, 403, 408, 429)
 READS = ("GET", "HEAD", "OPTIONS")
 
-# This call's responses with their descriptions and methods, by ID. Keeping a response keeps its ID from being reused.
-responses: dict[int, tuple[object, str, str]] = {}
-# Whether this call has started a send, a follow-up, or a request that may change something.
-has_written = False
-# The number of failures that this instance has created, and how many of them came before this call or before a success.
-failures = 0
-failures_handled = 0
+
+@dataclass
+class Call:
+    # The responses of 300 or more whose status nothing has read, by ID. Keeping a response keeps its ID from being reused.
+    unread: dict[int, tuple[object, str]] = field(default_factory=dict)
+    # The only response to a read that may be among them.
+    last_read: object = None
+    # Whether a write got 300 or more.
+    has_write_error: bool = False
+    has_published: bool = False
+    # Where the latest retry was created, unless a request or send that started after it has succeeded, as a fallback does.
+    pending_retry: Site | None = None
+    # Describes the requests that got no response, and whose tasks nothing has awaited.
+    unawaited: list[str] = field(default_factory=list)
 
 
-def begin_call() -> None:
-    global failures_handled, has_written
-    responses.clear()
-    has_written = False
-    failures_handled = failures
+call = Call()
 
 
 def note_start(method: str = "") -> Callable[..., None]:
-    """Notes a request, a send or a follow-up. Call the result if it gets a response or a confirmation."""
-    global has_written
-    has_written = has_written or method not in READS
-    earlier_failures = failures
+    """Notes a request, or a send, which has no method. Call the result if it gets a response or a confirmation."""
+    if method in READS:
+        call.unread.pop(id(call.last_read), None)
+    earlier_retry = call.pending_retry
 
     def note_end(status: int = 200) -> None:
-        global failures_handled
-        if status < 500 and status not in NEVER_DONE:
-            failures_handled = max(failures_handled, earlier_failures)
+        call.has_write_error |= status >= 300 and method not in READS
+        if call.pending_retry is earlier_retry and status < 500 and status not in NEVER_DONE:
+            call.pending_retry = None
 
     return note_end
 
 
-def result_text(status: int, url: str) -> str:
+def with_host(text: str, preposition: str, url: str) -> str:
     """Only the host is named, since the rest of a URL may be confidential."""
     target = re.match(r"\w+://(?:[^/?#]*@)?([^/?#]+)", url)
-    result = f"HTTP {status}"
-    return f"{result} from {target[1]}" if target and not placeholders.is_in(target[1].encode()) else result
+    return f"{text} {preposition} {target[1]}" if target and not placeholders.is_in(target[1].encode()) else text
 
 
 def expect_check(response: object, status: int, method: str, url: str) -> None:
-    responses[id(response)] = response, result_text(status, url), method
+    if method in READS:
+        call.unread.pop(id(call.last_read), None)
+        call.last_read = response
+    call.unread[id(response)] = response, with_host(f"HTTP {status}", "from", url)
     response.__class__ = watching(type(response))
 
 
@@ -59,7 +66,7 @@ def watching(base: type[Any]) -> type[Any]:
 
     def read(self: object, name: str) -> Any:
         if name in ("status", "status_code", "code", "__dict__", "__reduce_ex__"):
-            responses.pop(id(self), None)
+            call.unread.pop(id(self), None)
             self.__class__ = base
         return object.__getattribute__(self, name)
 

@@ -1,7 +1,7 @@
 """Finds the packages that app.py imports at its top level, directly or through the project's other modules."""
 
 import ast
-import re
+import contextlib
 import sys
 import warnings
 from collections.abc import Iterator
@@ -38,14 +38,10 @@ def of_project(sources: dict[str, bytes]) -> list[Import]:
 
 
 def parse(source: bytes) -> ast.AST:
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")
-        try:
-            return ast.parse(source)
-        except SyntaxError, ValueError:
-            # The plugin's Python may be newer than this one, so it is the one to report syntax errors.
-            names = re.findall(rb"^(?:import|from) +(\w[\w.]*)", source, re.MULTILINE)
-            return ast.Module([ast.Import([ast.alias(name.decode())]) for name in names], [])
+    # The plugin's own interpreter reports syntax errors.
+    with warnings.catch_warnings(action="ignore"), contextlib.suppress(SyntaxError, ValueError):
+        return ast.parse(source)
+    return ast.Module([], [])
 
 
 def statements(node: ast.AST, package: str, is_optional: bool) -> Iterator[Import]:

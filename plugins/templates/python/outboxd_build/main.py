@@ -28,8 +28,6 @@ SECTION = b"outboxd:code"
 MIB = 1 << 20
 # A relay loads no larger component.
 COMPONENT_BYTES_MAX = 64 * MIB
-# Every supported version of Python reads and writes this one.
-PICKLE_PROTOCOL = 4
 
 
 def main(tool: str, name: str, *arguments: str) -> None:
@@ -54,7 +52,7 @@ def build(tool: str, name: str, is_dev: bool) -> None:
     if is_dev:
         shutil.copyfile(development_base(tool, contents), built)
         with built.open("ab") as file:
-            file.write(custom_section(SECTION, pickle.dumps(contents.project, PICKLE_PROTOCOL)))
+            file.write(custom_section(SECTION, pickle.dumps(contents.project)))
     else:
         componentize(tool, contents, built, is_dev=False)
     size = built.stat().st_size
@@ -102,25 +100,12 @@ def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> N
         project=None if is_dev else contents.project,
         imports=imports.of_project(sources(contents)) if is_dev else [],
     )
-    (WORK / "plan").write_bytes(pickle.dumps(plan, PICKLE_PROTOCOL))
+    (WORK / "plan").write_bytes(pickle.dumps(plan))
     report = WORK / "error"
     report.unlink(missing_ok=True)
-    command = [tool, *interpreter_world()]
     # The order gives the folders the paths that `outboxd_runtime.plan` names.
-    command += [
-        "componentize",
-        "-p",
-        ".",
-        "-p",
-        site_packages(),
-        "-p",
-        WORK,
-        "-p",
-        SDK_FOLDER,
-        "outboxd_runtime.main",
-        "-o",
-        output,
-    ]
+    folders = [part for folder in (".", site_packages(), WORK, SDK_FOLDER) for part in ("-p", folder)]
+    command = [tool, *interpreter_world(), "componentize", *folders, "outboxd_runtime.main", "-o", output]
     # Without a virtual environment, componentize-py would search the system's packages.
     (WORK / "lib/site-packages").mkdir(parents=True, exist_ok=True)
     environment = {**os.environ, "VIRTUAL_ENV": str(WORK)}

@@ -24,8 +24,12 @@ def connect(self: Any) -> None:
     """Replaces `connect` of `http.client.HTTPConnection` and its relatives."""
     if self._tunnel_host:
         raise ConnectionError(exchange.NO_PROXY)
-    is_tls = isinstance(self, http.client.HTTPSConnection) or self.default_port == http.client.HTTPS_PORT
-    self.sock = exchange.Socket(exchange.origin_of(is_tls, self.host, self.port), self.timeout)
+    self.sock = exchange.Socket(origin_of(self), self.timeout)
+
+
+def origin_of(connection: Any) -> str:
+    is_tls = isinstance(connection, http.client.HTTPSConnection) or connection.default_port == http.client.HTTPS_PORT
+    return exchange.origin_of(is_tls, connection.host, connection.port)
 
 
 def patch_urllib3(connection: Any) -> None:
@@ -134,16 +138,7 @@ def patch_aiohttp(aiohttp: Any) -> None:
     replace(aiohttp.ClientRequest, "update_expect_continue", lambda *_, **__: None)
     start_reading = aiohttp.ClientResponse.start
     replace(aiohttp.ClientResponse, "start", start)
-    watch_responses(aiohttp.ClientSession, "_request", "status", lambda response, *_, **__: line_of(first_of(response)))
-
-
-def first_of(response: Any) -> Any:
-    """A write stays one if it is redirected to a GET."""
-    return response.history[0] if response.history else response
-
-
-def line_of(request: Any) -> tuple[str, object]:
-    return request.method, request.url
+    watch_responses(aiohttp.ClientSession, "_request", "status", lambda response, *_, **__: (response.method, response.url))
 
 
 def watch_responses(client: Any, method: str, status: str, request_line: Callable[..., tuple[str, object]]) -> None:
@@ -154,7 +149,8 @@ def watch_responses(client: Any, method: str, status: str, request_line: Callabl
     send = getattr(client, method)
 
     def watched(response: Any, *arguments: Any, **named: Any) -> Any:
-        if (code := getattr(response, status) or 0) >= 300:
+        # A client that follows a redirect calls itself, and the inner call knows the request.
+        if id(response) not in unchecked.call.unread and (code := getattr(response, status) or 0) >= 300:
             verb, url = request_line(response, *arguments, **named)
             unchecked.expect_check(response, code, verb.upper(), str(url))
         return response
@@ -168,17 +164,10 @@ def watch_responses(client: Any, method: str, status: str, request_line: Callabl
     replace(client, method, functools.wraps(send)(send_async if inspect.iscoroutinefunction(send) else send_sync))
 
 
-def line_of_send(_response: object, _client: object, request: Any, **_: object) -> tuple[str, object]:
-    return line_of(request)
-
-
-def patch_requests(sessions: Any) -> None:
-    watch_responses(sessions.Session, "send", "status_code", line_of_send)
-
-
-def patch_httpx(clients: Any) -> None:
-    watch_responses(clients.Client, "send", "status_code", line_of_send)
-    watch_responses(clients.AsyncClient, "send", "status_code", line_of_send)
+def patch_clients(module: Any) -> None:
+    """Covers requests and httpx."""
+    for client in filter(None, map(vars(module).get, ["Session", "Client", "AsyncClient"])):
+        watch_responses(client, "send", "status_code", lambda response, *_, **__: (response.request.method, response.request.url))
 
 
 def patch_urllib3_pools(pools: Any) -> None:
@@ -203,7 +192,7 @@ def preload(name: str) -> Callable[[Any], None]:
 def patch_http_client(client: Any) -> None:
     replace(client.HTTPConnection, "connect", connect)
     replace(client.HTTPSConnection, "connect", connect)
-    watch_responses(client.HTTPConnection, "getresponse", "status", lambda response, to: (response._method, f"http://{to.host}"))
+    watch_responses(client.HTTPConnection, "getresponse", "status", lambda response, to: (response._method, origin_of(to)))
 
 
 # By the name of the module.
@@ -211,12 +200,12 @@ PATCHES: dict[str, Callable[[Any], None]] = {
     "urllib3.connection": patch_urllib3,
     "urllib3.poolmanager": patch_urllib3_pools,
     "urllib3.util.wait": patch_urllib3_wait,
-    "requests.sessions": patch_requests,
+    "requests.sessions": patch_clients,
     "httplib2": patch_httplib2,
     "httpcore": patch_httpcore,
     "httpcore2": patch_httpcore,
-    "httpx._client": patch_httpx,
-    "httpx2._client": patch_httpx,
+    "httpx._client": patch_clients,
+    "httpx2._client": patch_clients,
     "aiohttp": patch_aiohttp,
 }
 

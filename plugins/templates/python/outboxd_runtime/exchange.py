@@ -34,15 +34,15 @@ def send(method: str, url: str, headers: Headers, body: bytes, timeout: object) 
     try:
         return received(method, url, is_foreign, sender.send(method, url, headers, body, seconds_of(timeout)))
     except Err as error:
-        fail(error)
+        fail(error, url)
 
 
 async def send_async(method: str, url: str, headers: Headers, body: bytes, timeout: object) -> host.Response:
     headers, is_foreign = outgoing(url, headers, body)
     try:
         return received(method, url, is_foreign, await sender.send_async(method, url, headers, body, seconds_of(timeout)))
-    except sender.Unsent as unsent:
-        fail(unsent.error)
+    except Err as error:
+        fail(error, url)
 
 
 def seconds_of(timeout: object) -> float | None:
@@ -85,8 +85,8 @@ def received(method: str, url: str, is_foreign: bool, response: host.Response) -
     return response
 
 
-def fail(error: Err[Any]) -> NoReturn:
-    failure = no_answer(error)
+def fail(error: Err[Any], url: str) -> NoReturn:
+    failure = no_answer(error, url)
     # If nobody catches it, the cause counts: the message is retried.
     raise (Timeout if isinstance(error.value, host.HttpError_Timeout) else ConnectionError)(str(failure)) from failure
 
@@ -144,8 +144,7 @@ class Socket:
     def setsockopt(self, *_: object) -> None:
         pass
 
-    def close(self) -> None:
-        pass
+    close = setsockopt
 
 
 def unchunked(chunks: io.BytesIO) -> bytes:
@@ -193,5 +192,4 @@ class Transport(asyncio.Transport):
     def pause_reading(self) -> None:
         pass
 
-    def resume_reading(self) -> None:
-        pass
+    resume_reading = pause_reading

@@ -11,6 +11,7 @@ from typing import Any, Self
 
 from . import archive, temporary
 from .plan import PROJECT
+from .temporary import error
 
 system_open = io.open
 system_stat = os.stat
@@ -22,10 +23,6 @@ system_access = os.access
 def resolve(path: Any) -> str:
     """Returns the absolute path, or an empty string for a file descriptor. The working directory is the project."""
     return "" if isinstance(path, int) else os.path.normpath(os.path.join(PROJECT, os.fsdecode("." if path is None else path)))
-
-
-def error(number: int, path: Any) -> OSError:
-    return OSError(number, os.strerror(number), os.fspath(path))
 
 
 class File(io.BytesIO):

@@ -9,12 +9,12 @@ from componentize_py_types import Err, Ok, Result
 from wit_world import exports
 from wit_world.imports import messages
 
-from outboxd import calls, environment, oversights, placeholders, sender, traps
+from outboxd import calls, environment, loop, oversights, placeholders, sender, traps, unchecked
 from outboxd.answers import Failure, failure_of
 from outboxd.batches import outcomes_of
 from outboxd.messages import message_of
 
-from . import exchange, long_loops, process, project
+from . import conditions, exchange, long_loops, process, project
 
 # A full build sets it.
 handlers: project.Handlers | None = None
@@ -33,7 +33,10 @@ class Handler(exports.Handler):
 
 class BatchHandler(exports.BatchHandler):
     def accepts_batches(self) -> bool:
-        return begin_call("").handle_batch is not None
+        """The host also calls this when it loads a plugin that has `false` among its settings."""
+        found = begin_call("")
+        conditions.check()
+        return found.handle_batch is not None
 
     def handle_batch(self, messages: list[messages.Message]) -> list[Result[None, messages.Failure]]:
         failures = call_batch(begin_call("").handle_batch, messages)
@@ -46,7 +49,7 @@ def begin_call(message_id: str) -> project.Handlers:
     # The interpreter is a snapshot from the build: without a new seed each message would see the same numbers.
     # Without an argument, it would ask the host for 2,496 bytes.
     random.seed(int.from_bytes(os.urandom(32)))
-    sender.begin_call(message_id)
+    sender.message_id = message_id
     try:
         if is_new:
             is_new = False
@@ -55,7 +58,7 @@ def begin_call(message_id: str) -> project.Handlers:
             environment.connect()
             environment.check_early_reads()
     except BaseException as error:
-        traps.trap(traps.raised_text(error))
+        traps.trap_for(error)
     placeholders.begin_call()
     exchange.foreign_redirects.clear()
     if long_loops.counts:
@@ -67,14 +70,17 @@ def begin_call(message_id: str) -> project.Handlers:
 def call_one(handle: project.Handle, m: messages.Message) -> Failure | None:
     try:
         returned: Any = calls.run(handle, message_of(m))
+        for error in loop.errors:
+            # A request that nothing awaited may have been optional.
+            if (failure := failure_of(error)) is None or failure.url is None:
+                raise error
+            unchecked.call.unawaited.append(unchecked.with_host("a failed request", "to", failure.url))
     except BaseException as error:
-        return failure_of(error) or traps.trap(traps.raised_text(error))
-    failure = failure_of(returned) if isinstance(returned, Exception) else None
-    if failure is None and returned is not None:
-        traps.trap(traps.returned_text(returned))
-    if failure is None:
-        oversights.check_delivery()
-    return failure
+        return failure_of(error) or traps.trap_for(error)
+    if returned is not None:
+        return failure_of(returned) or traps.refuse(traps.returned_text(returned))
+    oversights.check_delivery()
+    return None
 
 
 def call_batch(handle_batch: project.HandleBatch | None, batch: list[messages.Message]) -> list[Failure | None]:
@@ -83,6 +89,8 @@ def call_batch(handle_batch: project.HandleBatch | None, batch: list[messages.Me
     try:
         # A tuple, since outcomes are matched by position: a handler that sorted a list in place would fail the wrong messages.
         result = calls.run(handle_batch, tuple(message_of(m) for m in batch))
+        # An error that nothing awaited may belong to any of the messages.
+        result = loop.errors[0] if loop.errors else result
     except BaseException as error:
         result = error
     outcomes = outcomes_of(result, len(batch))

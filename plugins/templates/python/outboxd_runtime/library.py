@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from outboxd import placeholders
+from outboxd.places import refusal
 
 DIRECTIVE = re.compile(r"%([-_0^#]*)(\d*)[EO]?(.|$)", re.DOTALL)
 # The C library returns an empty string for a whole format with any other directive.
@@ -53,7 +54,7 @@ def strftime(format: str, moment: Any = None, /) -> str:
 def require_key(key: Any) -> None:
     """A signature made with a placeholder would look valid, and the receiver would reject it."""
     if isinstance(key, bytes | bytearray) and placeholders.is_in(bytes(key)):
-        raise TypeError("the key is a placeholder, not the secret: pass read_secret(name), or sign with secrets.hmac_sha256")
+        raise refusal("the key is a placeholder, not the secret: pass read_secret(name), or sign with secrets.hmac_sha256")
 
 
 def new_hmac(self: hmac.HMAC, key: Any, *more: Any, **named: Any) -> None:
@@ -72,7 +73,7 @@ def checked(create: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(create)
     def create_checked(*arguments: Any, **named: Any) -> Any:
         if placeholders.marker and any(placeholders.is_in(each) for each in (*arguments, *named.values()) if type(each) is bytes):
-            raise TypeError("the hashed text contains a secret's placeholder, not the secret: use read_secret(name)")
+            raise refusal("the hashed text contains a secret's placeholder, not the secret: use read_secret(name)")
         return create(*arguments, **named)
 
     return create_checked

@@ -4,9 +4,8 @@ Nothing can interrupt the interpreter to ask. A loop is watched only until it is
 """
 
 import dis
-import sys
+from sys import monitoring
 from types import CodeType
-from typing import Any
 
 from wit_world.imports import logging as host
 
@@ -19,8 +18,6 @@ ITERATIONS_MAX = 200
 # An ID that debuggers, coverage tools and profilers don't use.
 TOOL = 4
 
-# Unit tests import this module in versions of Python that lack it.
-monitoring: Any = getattr(sys, "monitoring", None)
 # This call's iterations, by the code's ID and the loop's start.
 counts: dict[tuple[int, int], int] = {}
 

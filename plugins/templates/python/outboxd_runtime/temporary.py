@@ -16,8 +16,8 @@ def holds(path: str) -> bool:
     return path.startswith(f"{FOLDER}/")
 
 
-def error(number: int, path: str) -> OSError:
-    return OSError(number, os.strerror(number), path)
+def error(number: int, path: Any) -> OSError:
+    return OSError(number, os.strerror(number), os.fspath(path))
 
 
 class File(io.RawIOBase):

@@ -50,7 +50,7 @@ class IncomingMessage extends Readable {
 
   constructor(response: Response, body: ArrayBuffer) {
     super({ read: () => {} });
-    // The engine fails a call that never reads the status of a failed write.
+    // The engine reports a failed write whose status is never read.
     defineLazily(this, 'statusCode', () => response.status);
     defineLazily(this, 'statusMessage', () => response.statusText || (STATUS_CODES[response.status as 200] ?? ''));
     this.rawHeaders = [...response.headers].flat();

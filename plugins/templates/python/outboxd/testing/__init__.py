@@ -10,12 +10,12 @@ from wit_world.imports.messages import Failure_Retry, Message
 
 from outboxd_runtime.handler import call_batch, call_one
 
-from .. import sender
 from ..answers import Failure
 from ..messages import CONTENT_TYPE, bytes_of
 from .fake_host import SETTING_TYPES, FakeHost, Fault, encoded
 from .isolation import isolated
 from .records import Confirm, Delivery, GivenMessage, Reply, Verdict, Warnings
+from .writes import decide
 
 __all__ = ["Delivery", "deliver"]
 
@@ -55,20 +55,19 @@ def deliver(
     batch = [message_of(each, number) for number, each in enumerate(given, 1 if messages else 0)]
     data = repr((given, replies, saved))
     delivery = Delivery(saved=saved)
-    host = FakeHost(batch[0], bool(messages), settings or {}, secrets, data, iter(replies), iter(confirms), delivery)
+    host = FakeHost(
+        batch[0], bool(messages), settings or {}, secrets, data, iter(replies), iter(confirms), delivery, warnings or {}
+    )
 
     failures: list[Failure | None] = []
     with isolated(host), contextlib.suppress(Fault):
-        sender.begin_call("" if messages else batch[0].id)
         failures = call_batch(handler, batch) if messages else [call_one(handler, batch[0])]
         if not failures:
             host.halt("the batch was cancelled as a whole, so a relay would split it")
     outcomes = [Verdict("fault", host.fault) for _ in batch] if host.fault else [verdict_of(each) for each in failures]
-    if error := host.false_success.error(warnings or {}, has_failures=any(failures)):
-        outcomes = [Verdict("retry", error) if each.outcome == "success" else each for each in outcomes]
-    host.delivery.outcomes = outcomes
-    failed = next((each for each in outcomes if each.outcome != "success"), None)
-    return dataclasses.replace(host.delivery, **vars(failed), published=[]) if failed else host.delivery
+    delivery.outcomes = decide(outcomes, host)
+    failed = next((each for each in delivery.outcomes if each.outcome != "success"), None)
+    return dataclasses.replace(delivery, **vars(failed), published=[]) if failed else delivery
 
 
 def check_keys(entries: Iterable[Mapping[str, object]], kind: type) -> None:

@@ -4,57 +4,34 @@ import hashlib
 import itertools
 import uuid
 from collections.abc import Container
-from dataclasses import dataclass, field
 
-from wit_world.imports import brokers, http
+from wit_world.imports import brokers
+
+from .writes import Sent
 
 DEFAULT_KEY = "outboxd:default-key"
 
 
-@dataclass
-class IssuedKey:
-    key: str
-    action: bytes
-    url: str
-    has_failed: bool = True
-    redirect: str = ""
-    # Set if the request is asynchronous.
-    request_id: int | None = None
-
-    def end(self, response: http.Response) -> None:
-        self.has_failed = response.status >= 400
-        self.redirect = dict(response.headers).get("location", "") if response.status in (307, 308) else ""
-
-
-@dataclass
-class DefaultKeys:
-    step: str = ""
-    issued: list[IssuedKey] = field(default_factory=list)
-
-    def assign(self, step: str, url: str, request: http.Request, in_flight: Container[int | None]) -> IssuedKey | None:
-        """Returns None if the request has a key of its own."""
-        if step != self.step:
-            self.step, self.issued = step, []
-        if ("idempotency-key", DEFAULT_KEY) not in request.headers:
-            return None
-        action = hash_action(request.method, request.body)
-        number = 1
-        for each in (each for each in self.issued if each.action == action):
-            is_repeat = (each.has_failed and each.url == url) or (len(each.redirect) > 1 and url.endswith(each.redirect))
-            if is_repeat and each.request_id not in in_flight:
-                each.has_failed, each.redirect = True, ""
-                return each
-            number += each.url == url
-        self.issued.append(IssuedKey(key_of(step, action, url, number), action, url))
-        return self.issued[-1]
+def default_key(new: Sent, earlier: list[Sent], in_flight: Container[int | None]) -> str:
+    """A request keeps the key of the one that it repeats, if that has failed or was redirected."""
+    action = hash_action(new.method, new.body)
+    similar = (each for each in earlier if each.key and each.step == new.step and hash_action(each.method, each.body) == action)
+    by_key: dict[str, list[Sent]] = {}
+    for each in similar:
+        by_key.setdefault(each.key, []).append(each)
+    for key, sends in by_key.items():
+        first, last = sends[0], sends[-1]
+        is_redirected = last.status in (307, 308) and len(last.location) > 1 and new.url.endswith(last.location)
+        if (is_redirected or (not 0 < last.status < 400 and first.url == new.url)) and last.request_id not in in_flight:
+            return key
+    return key_of(new.step, action, new.url, 1 + sum(first.url == new.url for first, *_ in by_key.values()))
 
 
-def default_id(step: str, broker: str, message: brokers.Outgoing, sent: Container[tuple[str, str]]) -> str:
+def default_id(step: str, broker: str, message: brokers.Outgoing, used: Container[str]) -> str:
     """Returns the ID of a broker message that has none."""
     action = hash_action("TOMBSTONE" if message.body is None else "SEND", message.body or b"")
     address = "\n".join(part for part in (broker, message.destination, message.key) if part is not None)
-    ids = (key_of(step, action, address, number) for number in itertools.count(1))
-    return next(id for id in ids if (broker, id) not in sent)
+    return next(id for number in itertools.count(1) if (id := key_of(step, action, address, number)) not in used)
 
 
 def hash_action(method: str, body: bytes) -> bytes:

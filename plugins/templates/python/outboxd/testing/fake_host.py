@@ -20,9 +20,9 @@ from wit_world.imports import brokers, context, http, logging, messages, outbox,
 from .. import exact_json
 from ..messages import CONTENT_TYPE, as_json
 from ..signing import Algorithm
-from .default_keys import DEFAULT_KEY, DefaultKeys, default_id
-from .false_success import FalseSuccess
-from .records import Confirm, Delivery, FollowUp, Reply, Request, Send
+from .default_keys import DEFAULT_KEY, default_id, default_key
+from .records import Confirm, Delivery, FollowUp, Reply, Request, Send, Warnings
+from .writes import OPT_OUT, Sent
 
 DEADLINE_MS = 30_000
 # A bool is an int too.
@@ -122,14 +122,19 @@ class FakeHost:
     replies: Iterator[Reply]
     confirms: Iterator[Confirm]
     delivery: Delivery
-    keys: DefaultKeys = field(default_factory=DefaultKeys)
-    false_success: FalseSuccess = field(default_factory=FalseSuccess)
+    warnings: Warnings
+    # How many of `sent` came before the last checkpoint.
+    checkpoint_at: int = 0
+    sent: list[Sent] = field(default_factory=list)
+    # What the SDK has reported after a success.
+    reports: list[str] = field(default_factory=list)
+    # Whether the SDK or the host has ended the call for a mistake.
+    is_refused: bool = False
     # Why the call has ended, even if the handler has caught that.
     fault: str | None = None
     step: int = 0
     checkpoint: bytes | None = None
     saves: int = 0
-    sent_ids: set[tuple[str, str]] = field(default_factory=set)
     request_ids: Iterator[int] = field(default_factory=itertools.count)
     finished: dict[int, Result[Any, Any]] = field(default_factory=dict)
 
@@ -169,9 +174,13 @@ class FakeHost:
             logging: {"log": self.log},
         }
 
-    def halt(self, why: str) -> NoReturn:
+    def trap(self, why: str) -> NoReturn:
         self.fault = self.fault or why
         raise Fault
+
+    def halt(self, why: str) -> NoReturn:
+        self.is_refused = True
+        self.trap(why)
 
     def reject_in_batch(self, what: str) -> None:
         if self.is_batch:
@@ -215,6 +224,7 @@ class FakeHost:
             self.step += 1
         self.checkpoint = checkpoint
         self.delivery.saved = decoded(checkpoint)
+        self.checkpoint_at = len(self.sent)
 
     def saved(self) -> bytes | None:
         self.reject_in_batch("read a checkpoint")
@@ -239,25 +249,24 @@ class FakeHost:
     def request(self, request: http.Request, id: int | None = None) -> http.Response:
         # A library may have escaped a placeholder's braces.
         url = re.sub(r"%7B%7Bsecret(?::|%3A)(.+?)%7D%7D", r"{{secret:\1}}", request.url)
-        issued = self.keys.assign(self.step_key(), url, request, self.finished)
         headers = {name.lower(): value for name, value in request.headers}
-        if issued:
-            headers["idempotency-key"] = issued.key
-            issued.request_id = id
-        sent = Request(request.method, url, headers, decoded(request.body))
-        self.false_success.note_request(self.step_key(), sent, request.body, None)
+        sent = Sent(request.method, request.body, url, self.step_key(), headers, request_id=id)
+        if headers.get("idempotency-key") == DEFAULT_KEY:
+            headers["idempotency-key"] = sent.key = default_key(sent, self.sent, self.finished)
+        self.sent.append(sent)
         check_request(request.method, url, request.headers)
         self.check_secrets(url, headers, request.body)
-        self.delivery.requests.append(sent)
+        if any(map(sent.reuses_key, self.sent)) and self.warnings.get("idempotency_key", True):
+            why = f"{url} would get different bodies under one idempotency key; {OPT_OUT.format('idempotency_key')}"
+            raise Err(http.HttpError_Denied(why))
+        self.delivery.requests.append(Request(request.method, url, headers, decoded(request.body)))
         reply = next(self.replies, Reply(error="connect"))
         if "error" in reply:
             raise Err(getattr(http, f"HttpError_{reply['error'].title()}")())
         pairs = [(name.lower(), str(value)) for name, value in reply.get("headers", {}).items()]
-        response = http.Response(reply.get("status", 200), pairs, encoded(reply.get("body", b"")))
-        self.false_success.note_request(self.step_key(), sent, request.body, response.status)
-        if issued:
-            issued.end(response)
-        return response
+        sent.status = reply.get("status", 200)
+        sent.location = dict(pairs).get("location", "")
+        return http.Response(sent.status, pairs, encoded(reply.get("body", b"")))
 
     def start(self, request: http.Request) -> int:
         id = next(self.request_ids)
@@ -269,23 +278,21 @@ class FakeHost:
         return None if id is None else (id, self.finished.pop(id))
 
     def send(self, broker: str, message: brokers.Outgoing) -> None:
-        id = message.id
-        if id is None:
-            if self.is_batch:
-                self.halt(NEEDS_ID)
-            id = default_id(self.step_key(), broker, message, self.sent_ids)
-        self.false_success.note_write("a failed send to a broker")
+        if message.id is None and self.is_batch:
+            self.halt(NEEDS_ID)
+        used = {each.body.decode() for each in self.sent if each.method == broker and each.status and not each.url}
+        id = default_id(self.step_key(), broker, message, used) if message.id is None else message.id
+        self.sent.append(sent := Sent(broker, id.encode()))
         if why := self.why_unfilled("inside a broker message", message.headers, message.body):
             raise Err(brokers.SendError_Denied(why))
-        if (broker, id) in self.sent_ids:
+        if id in used:
             raise Err(brokers.SendError_Refused(f'this call has sent id "{id}" already; give each message its own'))
         check_send(message, id)
         body = None if message.body is None else decoded(message.body)
         self.delivery.sends.append(Send(broker, message.destination, message.key, id, dict(message.headers), body))
         if error := next(self.confirms, Confirm()).get("error"):
             raise Err(getattr(brokers, f"SendError_{error.title()}")("as the test has asked"))
-        self.false_success.note_write()
-        self.sent_ids.add((broker, id))
+        sent.status = 200
 
     def send_all(self, broker: str, batch: list[brokers.Outgoing]) -> list[Result[Any, Any]]:
         if len(batch) > 1000:
@@ -298,13 +305,14 @@ class FakeHost:
         self.reject_in_batch("publish")
         if why := self.why_unfilled("in a later call", new.headers, new.payload) or why_unpublishable(new):
             self.halt(f'cannot publish to topic "{new.topic}": {why}')
-        self.false_success.note_write()
         self.delivery.published.append(FollowUp(new.topic, new.key, decoded(new.payload), dict(new.headers), new.delay_ms))
 
     def log(self, level: logging.Level, source: str, text: str) -> None:
         if source == "outboxd:throttled":
             self.delivery.throttled = True
-        elif source == "outboxd:warning" and level == logging.Level.ERROR:
-            self.false_success.reported = text
+        elif source != "outboxd:warning":
+            self.delivery.logs.append(text)
+        elif level == logging.Level.CRITICAL:
+            self.is_refused = True
         else:
-            (self.delivery.warnings if source == "outboxd:warning" else self.delivery.logs).append(text)
+            (self.reports if level == logging.Level.ERROR else self.delivery.warnings).append(text)

@@ -44,10 +44,10 @@ def isolated(host: FakeHost) -> Iterator[None]:
         for interface, functions in host.functions().items():
             for name, function in functions.items():
                 replace(interface, name, function)
-        replace(traps, "trap", host.halt)
+        replace(traps, "trap", host.trap)
         replace(places, "is_own", is_own)
         replace(places, "name_of", name_of)
-        replace(sender, "message_id", None)
+        replace(sender, "message_id", "" if host.is_batch else host.message.id)
         replace(signing, "has_secrets", False)
         replace(exchange, "foreign_redirects", [])
 

@@ -140,7 +140,11 @@ fn a_random_key_is_kept_until_a_response_says_what_became_of_its_write() {
 
 #[test]
 fn no_other_key_is_changed_after_a_lost_response() {
-    for (key, body) in [("o.uuid()", "o.uuid()"), ("`${message.id}-${Date.now()}`", "'1'")] {
+    for (key, body) in [
+        ("o.uuid()", "o.uuid()"),
+        ("`${message.id}-${Date.now()}`", "'1'"),
+        ("o.idempotencyKey(o.uuid())", "'1'"),
+    ] {
         let keys = keys_after_lost_response(key, body, &[200]);
 
         assert!(keys.len() == 2 && keys[0] != keys[1], "{keys:?}");

@@ -4,7 +4,7 @@
 //! lost, and would act again under a new key. So the write's retry is sent under the earlier one.
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use uuid::{Uuid, Variant, Version};
 
 /// The most that a message keeps.
 pub const LOST_KEYS_MAX: usize = 16;
@@ -21,13 +21,23 @@ pub struct LostKey {
     pub uuid: String,
 }
 
-/// Splits a key into the text before its random UUID, that UUID, and the text after it.
-pub fn split_at_random_uuid(key: &str) -> Option<[&str; 3]> {
+/// Splits a key into the text before its UUID, that UUID, and the text after it.
+pub fn split_at_uuid(key: &str) -> Option<[&str; 3]> {
     (0..=key.len().checked_sub(UUID_BYTES)?).find_map(|start| {
         let (before, rest) = key.split_at_checked(start)?;
         let (uuid, after) = rest.split_at_checked(UUID_BYTES)?;
-        (Uuid::try_parse(uuid).ok()?.get_version_num() == 4).then_some([before, uuid, after])
+        Uuid::try_parse(uuid).is_ok().then_some([before, uuid, after])
     })
+}
+
+/// Returns whether a handler draws its keys at random, given two of them. A name-based UUID, such as
+/// that of `idempotencyKey`, changes only if the handler wants a new key. Stripe's SDK for Python
+/// leaves the version random too, so one key alone may look name-based.
+pub fn are_random(uuids: [&str; 2]) -> bool {
+    let is_name_based = |uuid: Uuid| {
+        uuid.get_version() == Some(Version::Sha1) && uuid.get_variant() == Variant::RFC4122
+    };
+    !uuids.iter().all(|uuid| Uuid::try_parse(uuid).is_ok_and(is_name_based))
 }
 
 /// Returns whether this response to a retry still leaves open what became of the first write. After
@@ -40,14 +50,19 @@ pub fn leaves_write_unknown(status: u16) -> bool {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_a_random_uuid_is_found_in_a_key() {
-        let random = "1b4e28ba-2fa1-41d2-883f-0016d3cca427";
-        let named = "1b4e28ba-2fa1-51d2-883f-0016d3cca427";
+    const RANDOM: &str = "0a98e089-d3a1-187c-f83f-0016d3cca427";
+    const NAMED: &str = "1b4e28ba-2fa1-51d2-883f-0016d3cca427";
 
-        assert_eq!(split_at_random_uuid(random), Some(["", random, ""]));
-        assert_eq!(split_at_random_uuid(&format!("é-{random}-1")), Some(["é-", random, "-1"]));
-        assert_eq!(split_at_random_uuid(named), None);
-        assert_eq!(split_at_random_uuid("order-7"), None);
+    #[test]
+    fn a_uuid_is_found_anywhere_in_a_key() {
+        assert_eq!(split_at_uuid(RANDOM), Some(["", RANDOM, ""]));
+        assert_eq!(split_at_uuid(&format!("é-{RANDOM}-1")), Some(["é-", RANDOM, "-1"]));
+        assert_eq!(split_at_uuid("order-7"), None);
+    }
+
+    #[test]
+    fn keys_are_random_unless_both_are_name_based() {
+        assert!(are_random([RANDOM, RANDOM]) && are_random([NAMED, RANDOM]));
+        assert!(!are_random([NAMED, NAMED]));
     }
 }

@@ -9,7 +9,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use outboxd_core::Message;
-use outboxd_core::lost_keys::{LOST_KEYS_MAX, LostKey, leaves_write_unknown, split_at_random_uuid};
+use outboxd_core::lost_keys::{
+    LOST_KEYS_MAX, LostKey, are_random, leaves_write_unknown, split_at_uuid,
+};
 use outboxd_core::transcript::checksum;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -83,7 +85,7 @@ pub(crate) struct KeyedWrite<'a> {
     pub(crate) status: Option<u16>,
 }
 
-/// The header of a request that has a random UUID as its key, or in it.
+/// The header of a request that has a UUID as its key, or in it.
 struct DrawnKey {
     header: HeaderName,
     /// The text before the UUID, the UUID, and the text after it.
@@ -146,7 +148,7 @@ impl CallEgress {
         let keys = headers.iter().filter(|(name, _)| is_idempotency_header(name.as_str()));
         let (header, parts) = keys
             .into_iter()
-            .find_map(|(name, value)| Some((name, split_at_random_uuid(value.to_str().ok()?)?)))?;
+            .find_map(|(name, value)| Some((name, split_at_uuid(value.to_str().ok()?)?)))?;
         let [before, uuid, after] = parts;
         // A signature may cover the key, and a UUID from a message is the same in each attempt.
         let is_signed = headers.keys().any(|name| name.as_str().contains("signature"));
@@ -196,7 +198,9 @@ impl State {
             })
         };
         let known = position(&|key| key.sent.uuid == uuid || key.drawn.as_ref() == Some(&uuid));
-        let index = known.or_else(|| position(&|key| key.is_lost && !key.is_in_flight));
+        let index = known.or_else(|| {
+            position(&|key| key.is_lost && !key.is_in_flight && are_random([&key.sent.uuid, &uuid]))
+        });
         let index = index.unwrap_or_else(|| {
             let sent = LostKey { operation, body: body.unwrap_or_default(), uuid: uuid.clone() };
             self.random_keys.push(RandomKey {

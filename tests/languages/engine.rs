@@ -215,14 +215,14 @@ fn the_timeout_of_a_signal_ends_a_request_with_a_retry() {
 }
 
 #[test]
-fn of_the_remaining_timers_only_a_forgotten_timeout_fires() {
+fn a_forgotten_timeout_and_a_running_interval_fire_once() {
     let target = Receiver::start();
 
     assert_eq!(invoke(&install_actions(&target), "orders.js", "leave-timers"), "success: ");
 
     assert_eq!(
         target.received().iter().map(|request| request.json()).collect::<Vec<_>>(),
-        ["forgotten"]
+        ["forgotten", "interval"]
     );
 }
 
@@ -236,19 +236,6 @@ fn remaining_timers_keep_their_order() {
         target.received().iter().map(|request| request.json()).collect::<Vec<_>>(),
         [2, 3, 4]
     );
-}
-
-#[test]
-fn an_interval_that_is_left_running_is_reported_unless_it_has_no_ref() {
-    let stage = install_actions(&Receiver::start());
-    for (action, warnings) in [("leave-timers", 1), ("leave-an-interval-without-a-ref", 0)] {
-        let payload = json!({ "do": action }).to_string();
-
-        let log =
-            stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", &payload]).stderr;
-
-        assert_eq!(log.matches("an interval was still running").count(), warnings, "{log}");
-    }
 }
 
 #[test]

@@ -225,12 +225,12 @@ fn a_request_from_a_timer_never_takes_the_key_of_one_that_follows_a_response() {
 }
 
 #[test]
-fn an_interval_stops_when_the_handler_returns_although_requests_are_in_flight() {
+fn an_interval_fires_only_once_more_after_the_handler_returns_although_requests_are_in_flight() {
     let source = Source::new();
     source.target.answer(|_| Answer::status(200).after(Duration::from_millis(100)));
 
     let result = source
         .call("await new Promise((done) => setInterval(() => done(void send('/')), 20));", "{}");
 
-    assert_eq!((&*result, source.target.count()), ("success: ", 1));
+    assert_eq!((&*result, source.target.count()), ("success: ", 2));
 }

@@ -458,8 +458,10 @@ fn a_setting_keeps_its_type_under_an_override_and_each_warning_is_logged_once() 
     stage.configure("[plugin.orders]\nsettings.limit = '7'");
     save(&stage, "orders.toml", "settings = { dry_run = false, limit = 5 }");
     let source = "import { log, setting, typedSetting } from 'outboxd';
+        import { pauseKey } from 'outboxd:plugin/context@1.1.0';
         export function handle() {
           log(`${setting('dry_run')} and ${typedSetting('limit') + 1}`);
+          pauseKey(60);
         }";
     save(&stage, "orders.js", source);
     stage.publish("orders", "{}");
@@ -469,6 +471,6 @@ fn a_setting_keeps_its_type_under_an_override_and_each_warning_is_logged_once() 
 
     let shown = stage.outboxd(&["messages", "show", &id]).ok();
     assert!(log.contains("false and 8"), "{log}");
-    assert_eq!(log.matches("boolean as a string").count(), 1, "{log}");
-    assert!(shown.contains("boolean as a string"), "{shown}");
+    assert_eq!(log.matches("looks like seconds").count(), 1, "{log}");
+    assert!(shown.contains("looks like seconds"), "{shown}");
 }

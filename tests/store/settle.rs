@@ -223,6 +223,7 @@ async fn history_keeps_the_last_twenty_attempts_and_stays_small(store: TestStore
             response_excerpt: Some(error.clone()),
             digest: Some("sha256:0123".into()),
             clues: None,
+            failed_write: None,
         };
         let transition = Transition::Pending {
             after: Duration::ZERO,
@@ -277,6 +278,7 @@ async fn no_error_text_makes_a_settle_fail(store: TestStore) {
             response_excerpt: Some(error.into()),
             digest: Some(error.into()),
             clues: None,
+            failed_write: None,
         };
 
         let settlement = Settlement { record, ..Settlement::of(&claim, transition) };

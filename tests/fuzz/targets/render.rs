@@ -100,6 +100,7 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
         response_excerpt: Some(text.into()),
         digest: Some(text.into()),
         clues: None,
+        failed_write: None,
     };
     let transition = Transition::Dead { reason: Reason::Trap, error: text.into() };
     let settlement = Settlement { record, ..Settlement::of(claim, transition) };

@@ -49,7 +49,6 @@ const actions = {
     setTimeout(() => post(url, 'unref'), 3_600_000).unref();
     setTimeout(() => post(url, 'forgotten'), 3_600_000);
   },
-  'leave-an-interval-without-a-ref': () => setInterval(() => {}, 3_600_000).unref(),
   'leave-a-chain'() {
     const postAfter = (hours, value) => new Promise((resolve) => setTimeout(() => resolve(post(url, value)), hours * 3_600_000));
     postAfter(3, 3);

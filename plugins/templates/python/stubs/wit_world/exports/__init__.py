@@ -30,7 +30,7 @@ class BatchHandler(Protocol):
     def accepts_batches(self) -> bool:
         """
         Returns whether `handle-batch` may be called. An interpreter returns false if its code has no batch handler.
-        The host asks once, when it loads a plugin whose manifest has `[batch]`.
+        The host asks when it loads a plugin whose manifest has `[batch]`, or an interpreter with a setting that is false.
         """
         raise NotImplementedError
 

@@ -18,8 +18,6 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// An instance that is older than this is not reused.
 const AGE_MAX: Duration = Duration::from_secs(600);
-/// A built-in plugin's instance that a large message has grown beyond this is not kept.
-const BUILT_IN_BYTES_MAX: usize = 2 << 20;
 
 /// The idle instances of one version.
 #[derive(Default)]
@@ -64,13 +62,11 @@ impl IdleInstances {
         instance.calls_served += 1;
         // `Stateless` is the default of built-in plugins, whose manifests don't ask for reuse.
         let is_built_in = reuse == Reuse::Stateless;
-        let is_too_large =
-            is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
         let is_within_limits = instance.calls_served < instance.calls_max
             && instance.created_at.elapsed() <= AGE_MAX
-            && !is_too_large;
+            && !reuse.has_grown(instance.store.data_mut().limiter.sizes_after_call());
         // `buffers_too_much` is about the data that the host still holds for the guest.
-        if !is_within_limits || instance.store.data_mut().buffers_too_much() {
+        if !is_within_limits || instance.store.data().buffers_too_much() {
             return instance.dispose();
         }
         let permits = if is_built_in { &sandbox.idle_built_ins } else { &sandbox.idle_instances };

@@ -7,6 +7,7 @@ use outboxd_core::machine::{Purpose, Shortage};
 use outboxd_egress::CallEgress;
 use wasmtime::ResourceLimiterAsync;
 
+use super::reuse::MemorySizes;
 use crate::limits::{MEMORIES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
 
 /// The most core instances in one call, including adapters and shims.
@@ -27,6 +28,7 @@ pub(crate) struct StoreLimiter {
     memory_used: usize,
     /// The part of it that was added after its instance started.
     memory_grown: usize,
+    memory_after_first_call: Option<usize>,
     table_elements_used: usize,
     /// The current call's part of the relay's memory.
     call: CallMemory,
@@ -42,6 +44,7 @@ impl StoreLimiter {
             memory_max,
             memory_used: 0,
             memory_grown: 0,
+            memory_after_first_call: None,
             table_elements_used: 0,
             call,
             egress,
@@ -58,6 +61,16 @@ impl StoreLimiter {
 
     pub(crate) fn memory_grown(&self) -> usize {
         self.memory_grown
+    }
+
+    /// Call this after each call of an instance that may be reused.
+    pub(crate) fn sizes_after_call(&mut self) -> MemorySizes {
+        MemorySizes {
+            at_start: self.memory_used - self.memory_grown,
+            after_first_call: *self.memory_after_first_call.get_or_insert(self.memory_used),
+            now: self.memory_used,
+            limit: self.memory_max,
+        }
     }
 
     /// Returns the peak memory, which equals the current size because memories never shrink. Bytes.

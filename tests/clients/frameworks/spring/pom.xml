@@ -11,6 +11,7 @@
   <artifactId>spring</artifactId>
   <packaging>pom</packaging>
   <properties>
+    <java.version>25</java.version>
     <!-- The last release under an open-source license. -->
     <liquibase.version>4.33.0</liquibase.version>
   </properties>

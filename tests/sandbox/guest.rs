@@ -110,10 +110,12 @@ fn encode(text: &str) -> Vec<u8> {
     let package = resolve.push_str("guests.wit", WORLD).expect("the world of guests");
     let world = resolve.select_world(&[package], Some("guest")).expect("its only world");
     resolve.packages[contract].name.version = version.parse().ok();
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+    let canonical_names = false;
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, canonical_names)
         .expect("room for metadata");
-    let encoder = ComponentEncoder::default().module(&module).expect("a module of the world");
-    encoder
+    ComponentEncoder::default()
+        .module(&module)
+        .expect("a module of the world")
         .validate(true)
         .encode()
         .unwrap_or_else(|error| panic!("the guest is no component: {error:#}"))

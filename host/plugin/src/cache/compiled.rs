@@ -202,13 +202,11 @@ fn load_authentic(engine: &Engine, artefact: Authentic) -> io::Result<Component>
     loaded.map_err(|error| io::Error::other(error_chain(&error)))
 }
 
-/// Returns the cache key: the content, the engine's settings, and the full wasmtime version. The
-/// engine itself checks only the major version, but a patch release may fix a compiler bug.
+/// Returns the cache key: the content, and the engine's settings and version.
 fn file_name(engine: &Engine, executable: &Executable) -> String {
     let mut settings = StableHasher(Sha256::new());
     engine.precompile_compatibility_hash().hash(&mut settings);
     settings.0.update(env!("CARGO_PKG_VERSION"));
-    settings.0.update(env!("OUTBOXD_WASMTIME"));
     format!(
         "{}-{}.cwasm",
         hex::encode(executable.sha256),

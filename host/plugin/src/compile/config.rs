@@ -8,10 +8,11 @@ use wasmtime::{Config, OptLevel, Strategy, WasmBacktraceDetails, WasmFeatures};
 pub(crate) fn strict_config() -> Config {
     let mut config = Config::new();
     // Multi-memory stays on: the adapters between the parts of a composed component use two
-    // memories. Tail calls stay on: a size-optimised JavaScript engine needs them.
+    // memories. Tail calls stay on: a size-optimised JavaScript engine needs them. Wide arithmetic
+    // only adds instructions for integers, which compilers have begun to use.
     config
         .wasm_component_model(true)
-        .wasm_features(WasmFeatures::CM_ASYNC, false)
+        .wasm_features(WasmFeatures::CM_ASYNC | WasmFeatures::CM_MAP, false)
         .concurrency_support(false)
         .wasm_gc(false)
         .wasm_features(WasmFeatures::FUNCTION_REFERENCES | WasmFeatures::EXCEPTIONS, false)
@@ -70,6 +71,7 @@ mod tests {
             "FLOATS",
             "MULTI_MEMORY",
             "EXTENDED_CONST",
+            "WIDE_ARITHMETIC",
             "COMPONENT_MODEL",
         ];
         wanted.sort_unstable();
@@ -116,17 +118,12 @@ mod tests {
                 ),
             ),
             ("stack switching", core("(type $f (func)) (type $c (cont $f))")),
-            (
-                "wide arithmetic",
-                core(
-                    "(func (param i64 i64 i64 i64) (result i64 i64) (i64.add128 (local.get 0) (local.get 1) (local.get 2) (local.get 3)))",
-                ),
-            ),
             ("custom page sizes", core("(memory 1 (pagesize 1))")),
             ("shared everything", core("(global (shared i32) (i32.const 0))")),
             ("component async", "(component (import \"f\" (func async)))".into()),
             ("component streams", "(component (type (stream u8)))".into()),
             ("component futures", "(component (type (future u8)))".into()),
+            ("component maps", "(component (type (map string u8)))".into()),
             ("error context", "(component (type error-context))".into()),
             ("component values", "(component (import \"v\" (value string)))".into()),
         ] {

@@ -3,7 +3,7 @@
 use wasmparser::{Validator, WasmFeatures as Features};
 
 /// Each proposal, with its usual name and what to do instead.
-const UNSUPPORTED: [(Features, &str, &str); 7] = [
+const UNSUPPORTED: [(Features, &str, &str); 8] = [
     (
         Features::GC.union(Features::FUNCTION_REFERENCES),
         "Wasm GC",
@@ -19,6 +19,7 @@ const UNSUPPORTED: [(Features, &str, &str); 7] = [
         "async functions, futures or streams (WASI 0.3)",
         "generate synchronous bindings for WASI 0.2",
     ),
+    (Features::CM_MAP, "WIT's map type", "use a list of tuples"),
     (Features::THREADS, "Wasm threads", "build it without atomics and shared memory"),
     (Features::MEMORY64, "64-bit memory", "build it for wasm32"),
     (Features::GC_TYPES, "externref", "build it for WASI, and not for a browser"),
@@ -49,6 +50,7 @@ mod tests {
             ("(core module (func try catch_all end))", "it uses Wasm exceptions"),
             ("(import \"f\" (func async))", "WASI 0.3"),
             ("(type (stream u8))", "WASI 0.3"),
+            ("(type (map string u8))", "it uses WIT's map type"),
             ("(core module (memory 1 1 shared))", "it uses Wasm threads"),
             ("(core module (func (param externref)))", "it uses externref"),
             ("(core module (memory i64 1))", "wasm32"),

@@ -7,6 +7,8 @@
 
 use std::borrow::Cow;
 
+use std::ops::Range;
+
 use wasm_encoder::{ComponentSectionId, DataCountSection, DataSection, Module, RawSection};
 use wasmparser::types::TypesRef;
 use wasmparser::{BinaryReader, DataKind, Operator, Parser, Payload, Result};
@@ -62,7 +64,7 @@ fn rewrite_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
     for segment in segments {
         let segment = segment?;
         if !segment.data.is_empty() || may_trap(&segment.kind, types.as_ref()) {
-            remaining.raw(&module[segment.range]);
+            remaining.raw(slice(module, segment.range));
         }
     }
     if ((count - remaining.len()) as usize) < EMPTY_SEGMENTS_MIN || refers_to_a_segment(&payloads)?
@@ -76,11 +78,17 @@ fn rewrite_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
             (Payload::DataCountSection { .. }, _) => {
                 output.section(&DataCountSection { count: remaining.len() })
             }
-            (_, Some((id, range))) => output.section(&RawSection { id, data: &module[range] }),
+            (_, Some((id, range))) => {
+                output.section(&RawSection { id, data: slice(module, range) })
+            }
             (_, None) => continue,
         };
     }
     Ok(Some(output.finish()))
+}
+
+fn slice(module: &[u8], range: Range<u64>) -> &[u8] {
+    &module[range.start as usize..range.end as usize]
 }
 
 /// Even an empty segment fails the instantiation if it starts beyond its memory.

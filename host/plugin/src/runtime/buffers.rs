@@ -15,8 +15,8 @@ pub(crate) const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 /// Estimates the buffered bytes. This runs at each epoch tick, so a guest can briefly exceed the
 /// limit.
-pub(crate) fn buffered_bytes(table: &mut ResourceTable) -> usize {
-    table.iter_mut().map(|resource| bytes_of(resource)).sum()
+pub(crate) fn buffered_bytes(table: &ResourceTable) -> usize {
+    table.iter().map(|(_, resource)| bytes_of(resource.entry())).sum()
 }
 
 fn bytes_of(resource: &(dyn Any + Send)) -> usize {

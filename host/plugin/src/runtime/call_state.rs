@@ -25,7 +25,7 @@ use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, KeyRule};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
-use wasmtime::{StoreContextMut, UpdateDeadline};
+use wasmtime::{StoreHookState, UpdateDeadline};
 use wasmtime_wasi::{Deterministic, WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
@@ -402,8 +402,8 @@ impl CallState {
     }
 
     /// Returns whether the host buffers more for the guest than the limit allows.
-    pub(crate) fn buffers_too_much(&mut self) -> bool {
-        buffered_bytes(&mut self.table) > BUFFERED_BYTES_MAX
+    pub(crate) fn buffers_too_much(&self) -> bool {
+        buffered_bytes(&self.table) > BUFFERED_BYTES_MAX
     }
 
     /// Returns whether to stop this call to make room for a newer version. That is the case if its
@@ -441,7 +441,7 @@ impl CallState {
     /// Decides whether the guest continues. wasmtime calls this at each *epoch tick*, which pauses
     /// a computing guest every few milliseconds.
     pub(crate) fn on_tick(
-        mut store: StoreContextMut<'_, CallState>,
+        mut store: StoreHookState<'_, CallState>,
     ) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
         // The meter measures in slices of time. Starting a new one adds the last one to the call's

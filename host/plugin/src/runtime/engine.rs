@@ -53,7 +53,7 @@ pub(crate) fn guest_engine(
 ) -> wasmtime::Result<Engine> {
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
-        // Trimming the pool compiles an empty module, which must not start a thread per core.
+        // With a compiler process, this engine must not start a thread per core.
         config.parallel_compilation(matches!(compiler, Compiler::InProcess));
         if let Some(pool) = pool {
             config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool.clone()));
@@ -88,10 +88,6 @@ fn pool_size(calls: usize) -> u32 {
         as u32
 }
 
-pub(super) fn warm_slots_max(calls: usize) -> u32 {
-    pool_size(calls).min(WARM_SLOTS_MAX)
-}
-
 /// Returns whether the pool is so full that idle instances have to be dropped. That only happens in
 /// the largest pools, which can't hold them in addition to all calls.
 pub(super) fn is_pool_nearly_full(engine: &Engine, calls: usize) -> bool {
@@ -120,7 +116,7 @@ fn pool(calls: usize) -> PoolingAllocationConfig {
         .max_memory_size(MEMORY_BYTES_MAX as usize)
         .linear_memory_keep_resident(resident_bytes)
         .table_keep_resident(64 << 10)
-        .max_unused_warm_slots(warm_slots_max(calls))
+        .max_unused_warm_slots(slots.min(WARM_SLOTS_MAX))
         .decommit_batch_size(1)
         .pagemap_scan(Enabled::Auto);
     pool

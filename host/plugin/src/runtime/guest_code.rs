@@ -16,6 +16,7 @@ use super::batch_handler::BatchHandler;
 use super::bindings::HostSidePre;
 use super::call_state::{CallSetup, CallState};
 use super::idle::IdleInstances;
+use super::pool_trim::TrimOnDrop;
 use super::reuse::Reuse;
 use super::sandbox::Sandbox;
 use crate::compile::{check_world, error_chain, memory_at_start};
@@ -30,11 +31,13 @@ pub(crate) struct GuestCode {
     /// SHA-256 over component and manifest, in hexadecimal.
     pub(crate) digest: Arc<str>,
     pub(crate) setup: CallSetup,
+    // These two are dropped before the component.
+    pub(crate) idle: IdleInstances,
+    _trim: TrimOnDrop,
     /// The component with its imports resolved, from which instances are created.
     pub(crate) linked: HostSidePre<CallState>,
     /// The compiled component. The cache shares it with other versions while this reference exists.
     pub(crate) component: Arc<Component>,
-    pub(crate) idle: IdleInstances,
     /// Set if the manifest has `[batch]`. All messages then go to the batch handler.
     pub(crate) batch: Option<BatchHandler>,
     /// Set while the version fails on every message. Its stderr then only goes into the messages'
@@ -128,6 +131,7 @@ impl GuestCode {
             linked,
             component,
             idle: IdleInstances::default(),
+            _trim: TrimOnDrop(sandbox.engine.clone()),
             batch,
             is_noisy: AtomicBool::new(false),
             logged_backtraces: Mutex::default(),

@@ -140,7 +140,7 @@ impl Sandbox {
         let engine = guest_engine(options.pooling, options.slots, &options.compiler)
             .map_err(|error| format!("no sandbox: {error:#}"))?;
         let budget = options.budget();
-        let trimmer = pool_trim::start(&engine, options.slots).map_err(|error| {
+        let trimmer = pool_trim::start(&engine).map_err(|error| {
             format!("cannot start the thread that frees plugins' memory: {error}")
         })?;
         let link =

@@ -110,9 +110,10 @@ pub(crate) async fn check_conditions(
     code: &Arc<GuestCode>,
 ) -> Result<(), String> {
     let setup = &code.setup;
-    let has_false = setup.settings.iter().any(|(name, value)| {
-        value == "false" && setup.setting_types.get(name) == Some(&"boolean")
-    });
+    let has_false = setup
+        .settings
+        .iter()
+        .any(|(name, value)| value == "false" && setup.setting_types.get(name) == Some(&"boolean"));
     let export = code
         .component
         .get_export_index(None, BATCH_EXPORT)

@@ -113,12 +113,20 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
     if !module_interface.has_world {
         let (resolve, world) = parse_contract(module_interface.version()?)
             .map_err(|error| format!("the contract in this binary: {error:#}"))?;
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
-            .map_err(|error| error_chain(&error))?;
+        let canonical_names = false;
+        embed_component_metadata(
+            &mut module,
+            &resolve,
+            world,
+            StringEncoding::UTF8,
+            canonical_names,
+        )
+        .map_err(|error| error_chain(&error))?;
     }
-    let encoder = ComponentEncoder::default().module(&module);
-    let encoder = encoder.and_then(|encoder| encoder.adapter(ADAPTER_NAME, ADAPTER));
-    let encoded = encoder.and_then(|encoder| encoder.validate(true).encode());
+    let mut encoder = ComponentEncoder::default();
+    let encoded = (encoder.validate(true).module(&module))
+        .and_then(|encoder| encoder.adapter(ADAPTER_NAME, ADAPTER))
+        .and_then(|encoder| encoder.encode());
     encoded.map_err(|error| error_chain(&error))
 }
 
@@ -298,7 +306,15 @@ mod tests {
         let streaming = r#"(import "wasi:http/outgoing-handler@0.2.12" "handle" (func (param i32 i32 i32 i32)))"#;
         let built = |imports: &str| {
             let mut module = wat::parse_str(format!("(module {imports} {HANDLER})")).unwrap();
-            embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).unwrap();
+            let canonical_names = false;
+            embed_component_metadata(
+                &mut module,
+                &resolve,
+                world,
+                StringEncoding::UTF8,
+                canonical_names,
+            )
+            .unwrap();
             component_of(module)
         };
 

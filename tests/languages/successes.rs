@@ -79,7 +79,7 @@ fn a_failed_optional_write_is_stored_listed_and_replayed_on_request() {
 fn a_refusal_after_an_accepted_write_is_a_dead_letter_at_once() {
     let source = Source::new();
     let refusals = [
-        "o.post('https://example.com', {})",
+        "o.post('http://127.0.0.2', {})",
         "o.publish('next', 1)",
         "o.post(api, JSON.stringify({ id: 1 }))",
         "o.retry('never thrown')",
@@ -97,9 +97,45 @@ fn a_refusal_after_an_accepted_write_is_a_dead_letter_at_once() {
 }
 
 #[test]
+fn a_refusal_after_the_write_of_a_batch_with_one_message_is_a_dead_letter_too() {
+    let source = Source::new();
+    source.manifest("[batch]\ncount = 3");
+    let handler = "import { post, setting } from 'outboxd';
+        export function handleBatch() { post(setting('api'), {}); post('http://127.0.0.2', {}); }";
+    std::fs::write(source.stage.plugins().join("orders.js"), handler).unwrap();
+    let id = source.stage.publish("orders", "{}");
+
+    let _relay = source.stage.relay();
+
+    assert_eq!(source.stage.wait_until(&id, "dead")["attempts"], 1);
+    assert_eq!(source.target.count(), 1);
+}
+
+#[test]
+fn an_equal_write_under_another_key_does_not_get_the_lost_one() {
+    let source = Source::new();
+    let keys = ["1b4e28ba-2fa1-41d2-883f-0016d3cca427", "2c5f39cb-3fb2-42e3-994a-1127e4ddb538"];
+    let lost = || Answer::status(200).after(Duration::from_secs(600));
+    source.target.script([Answer::status(200), lost(), lost(), Answer::status(200)]);
+    source.write(&format!(
+        "for (const key of {keys:?})
+          await send('/', {{ headers: {{ 'idempotency-key': key }}, signal: AbortSignal.timeout(2000) }}).catch(o.log);
+        if (message.attempt < 2) throw o.retry('again');"
+    ));
+    let id = source.stage.publish("orders", "{}");
+
+    let _relay = source.stage.relay();
+    source.stage.wait_until(&id, "delivered");
+
+    let received = source.target.received();
+    let sent = Vec::from_iter(received.iter().filter_map(|it| it.header("idempotency-key")));
+    assert_eq!(sent, [keys, keys].concat());
+}
+
+#[test]
 fn a_refusal_is_retried_if_that_repeats_no_write() {
     let source = Source::new();
-    let denied = "o.post('https://example.com', {})";
+    let denied = "o.post('http://127.0.0.2', {})";
     for handler in [
         denied.to_owned(),
         format!("o.post(api, {{}}); o.save(1); {denied}"),
@@ -169,21 +205,23 @@ fn every_message_of_a_batch_is_retried_if_its_handler_reports_no_failure() {
 }
 
 #[test]
-fn a_canary_that_ignores_failures_is_rolled_back() {
-    let source = Source::new();
-    source.manifest("[rollout]\ncanary = 0.9");
-    source.target.answer(|request| Answer::status(if request.path == "/" { 200 } else { 401 }));
-    source.write(READS_THE_STATUS);
-    let relay = source.stage.relay();
-    source.stage.wait_until(&source.stage.publish("orders", "{}"), "delivered");
+fn a_canary_that_ignores_failures_or_is_refused_after_a_write_is_rolled_back() {
+    for canary in ["o.post(`${api}/v2`, {});", "o.post(api, {}); o.post('http://127.0.0.2', {});"] {
+        let source = Source::new();
+        source.manifest("[rollout]\ncanary = 0.9");
+        source.target.answer(|request| Answer::status(if request.path == "/" { 200 } else { 401 }));
+        source.write(READS_THE_STATUS);
+        let relay = source.stage.relay();
+        source.stage.wait_until(&source.stage.publish("orders", "{}"), "delivered");
 
-    source.write("o.post(`${api}/v2`, {});");
+        source.write(canary);
 
-    let is_rolled_back = || {
-        source.stage.publish("orders", "{}");
-        relay.log().contains("rolled back")
-    };
-    assert!(wait_for(PATIENCE, is_rolled_back), "{}", relay.log());
+        let is_rolled_back = || {
+            source.stage.publish("orders", "{}");
+            relay.log().contains("rolled back")
+        };
+        assert!(wait_for(PATIENCE, is_rolled_back), "{}", relay.log());
+    }
 }
 
 #[test]

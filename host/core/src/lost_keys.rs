@@ -1,7 +1,8 @@
 //! Remembers the random idempotency keys of writes that got no response.
 //!
 //! Vendors' SDKs draw a key for each write. The target may have acted on one whose response was
-//! lost, and would act again under a new key. So the write's retry is sent under the earlier one.
+//! lost, and would act again under a new key. So the next attempt sends that write under the earlier
+//! one. Within one call, another key means another write.
 
 use serde::{Deserialize, Serialize};
 use uuid::{Uuid, Variant, Version};
@@ -14,10 +15,12 @@ const UUID_BYTES: usize = 36;
 /// The key of a write that may have arrived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostKey {
-    /// A checksum of the method, the URL, and the key apart from its UUID.
+    /// A checksum of the step, the method, the URL, and the key apart from its UUID.
     pub operation: u32,
     /// A checksum of the body.
     pub body: u32,
+    /// How many equal writes the call had sent before it, under other keys.
+    pub position: usize,
     pub uuid: String,
 }
 

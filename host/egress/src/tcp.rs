@@ -110,7 +110,7 @@ impl CallEgress {
             // The connection counts as failed until it is open, because the call may end first.
             self.target_status.lock().note_tcp_attempt(TcpAttempt::Failed);
         } else {
-            self.note_unsent(&record.method, &record.url);
+            self.note_unsent(&record.method, &record.url, is_for_endpoint);
         }
         admitted
     }

@@ -22,6 +22,8 @@ pub struct Sent {
     pub address: u32,
     /// A checksum of the method and the body.
     pub content: u32,
+    /// Whether it goes to the customer's endpoint that the message is for.
+    pub is_for_endpoint: bool,
     pub response: Response,
 }
 
@@ -138,10 +140,8 @@ impl SuccessfulCall<'_> {
         let accepting_servers = HashSet::from_iter(accepted.map(|(_, sent)| sent.server.as_str()));
         let error = if accepting_servers.is_empty() && !self.has_other_write {
             self.error_without_accepted_write(&failures)
-        } else if self.is_batch {
-            self.error_of_batch(&failures, &accepting_servers)
         } else {
-            None
+            self.error_of_lost_message(&failures, &accepting_servers)
         };
         if let Some(error) = error {
             return Delivery::Failed(error);
@@ -196,29 +196,32 @@ impl SuccessfulCall<'_> {
         if let Some(oversight) = self.oversights.first() {
             return Some(oversight.text.clone());
         }
-        // A fallback or a snooze is a decision.
-        let is_handled = self.has_follow_up || self.has_returned_failure || self.allows_failures;
-        failures.last().filter(|_| !is_handled).map(returned_after)
+        failures.last().filter(|_| !self.is_failure_handled()).map(returned_after)
     }
 
-    /// If a server has accepted some of a batch's writes, each probably stood for a message. The
-    /// one that the handler has overlooked would then be lost.
-    fn error_of_batch(
+    /// Looks for an overlooked write that is a message's delivery, and so can't be optional. That is
+    /// one to the customer's endpoint, or one of a batch whose server has accepted others.
+    fn error_of_lost_message(
         &self,
         failures: &[Failure<'_>],
         accepting_servers: &HashSet<&str>,
     ) -> Option<String> {
-        let may_be_unread =
-            !self.reports_unread && !self.has_returned_failure && !self.allows_failures;
+        let may_be_unread = !self.reports_unread && !self.is_failure_handled();
         let overlooked = failures.iter().find(|Failure { sent, is_unread }| {
+            let is_one_of_many = self.is_batch && accepting_servers.contains(sent.server.as_str());
             sent.purpose == Purpose::Write
-                && accepting_servers.contains(sent.server.as_str())
+                && (sent.is_for_endpoint || is_one_of_many)
                 && (*is_unread || (may_be_unread && sent.has_certainly_failed()))
         })?;
         Some(format!(
-            "the handler ignored {}, which accepted other writes of the batch: return a failure for its message",
+            "the handler ignored {}, so a message may not have arrived: check the status, and retry",
             overlooked.sent.describe()
         ))
+    }
+
+    /// A follow-up counts, because a fallback or a snooze is a decision.
+    fn is_failure_handled(&self) -> bool {
+        self.has_follow_up || self.has_returned_failure || self.allows_failures
     }
 }
 

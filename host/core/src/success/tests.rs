@@ -32,7 +32,14 @@ fn delivery(requests: &str, call: SuccessfulCall<'_>) -> Delivery {
         };
         let address = checksum(url.as_bytes());
         let content = checksum(method.as_bytes());
-        sent.push(Sent { purpose, server: server.into(), address, content, response });
+        sent.push(Sent {
+            purpose,
+            server: server.into(),
+            address,
+            content,
+            is_for_endpoint: server == "customer",
+            response,
+        });
     }
     SuccessfulCall { sent: &sent, oversights: &oversights, ..call }.delivery()
 }
@@ -141,6 +148,18 @@ fn a_batch_fails_if_it_overlooks_a_write_to_a_server_that_accepted_others() {
         &[
             ("POST api/1 503, POST api/2 200", "retry"),
             ("POST api/all 413, POST api/1 200, POST api/2 200", "HTTP 413 from api"),
+        ],
+    );
+}
+
+#[test]
+fn an_overlooked_failure_of_a_customers_endpoint_is_retried_despite_other_writes() {
+    assert_all(
+        script(),
+        &[
+            ("POST audit 200, POST customer 503?", "retry"),
+            ("POST customer 503, POST mail 200", "HTTP 503 from customer"),
+            ("POST customer 200, POST audit 503?", "HTTP 503 from audit?"),
         ],
     );
 }

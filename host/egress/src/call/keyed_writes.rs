@@ -69,7 +69,7 @@ enum Progress {
 
 struct RandomKey {
     sent: LostKey,
-    /// The UUID that the handler has drawn for this write in this call.
+    /// The UUID that the handler has drawn for this write in this call. `None` until it is sent.
     drawn: Option<String>,
     is_in_flight: bool,
     /// Whether a send got no response, and none since has said what became of it.
@@ -83,6 +83,8 @@ pub(crate) struct KeyedWrite<'a> {
     index: usize,
     random_key: Option<usize>,
     pub(crate) status: Option<u16>,
+    /// Whether the host has sent it again, because its connection was lost.
+    pub(crate) was_resent: bool,
 }
 
 /// The header of a request that has a UUID as its key, or in it.
@@ -136,7 +138,14 @@ impl CallEgress {
                         let index = state.writes.len() - 1;
                         let random_key =
                             drawn.map(|drawn| state.keep_key(drawn, record, request.headers_mut()));
-                        return Ok(KeyedWrite { writes, record, index, random_key, status: None });
+                        return Ok(KeyedWrite {
+                            writes,
+                            record,
+                            index,
+                            random_key,
+                            status: None,
+                            was_resent: false,
+                        });
                     }
                 }
             }
@@ -155,7 +164,8 @@ impl CallEgress {
         if is_signed || self.messages().any(|message| contains_uuid(message, uuid)) {
             return None;
         }
-        let operation = [record.method.as_str(), &record.url, before, after].join(" ");
+        let operation =
+            format!("{} {} {} {before} {after}", self.step(), record.method, record.url);
         Some(DrawnKey {
             header: header.clone(),
             parts: parts.map(String::from),
@@ -167,9 +177,9 @@ impl CallEgress {
 impl State {
     fn has_similar(&self, operation: u64, drawn: &Option<DrawnKey>) -> bool {
         let drawn_operation = drawn.as_ref().map(|drawn| drawn.operation);
-        let is_lost = |key: &RandomKey| key.is_lost && Some(key.sent.operation) == drawn_operation;
+        let is_similar = |key: &RandomKey| Some(key.sent.operation) == drawn_operation;
         let has_same_key = self.writes.iter().any(|write| write.operation == operation);
-        (has_same_key && !self.allows_reused_keys) || self.random_keys.iter().any(is_lost)
+        (has_same_key && !self.allows_reused_keys) || self.random_keys.iter().any(is_similar)
     }
 
     /// Returns how far a write of another body under the same key has come, unless it has failed.
@@ -192,17 +202,22 @@ impl State {
     ) -> usize {
         let DrawnKey { header, parts: [before, uuid, after], operation } = drawn;
         let body = record.body_checksum();
-        let position = |is_wanted: &dyn Fn(&RandomKey) -> bool| {
-            self.random_keys.iter().position(|key| {
-                key.sent.operation == operation && Some(key.sent.body) == body && is_wanted(key)
-            })
+        let equal_writes = || {
+            let keys = self.random_keys.iter().enumerate();
+            keys.filter(|(_, key)| key.sent.operation == operation && Some(key.sent.body) == body)
         };
-        let known = position(&|key| key.sent.uuid == uuid || key.drawn.as_ref() == Some(&uuid));
-        let index = known.or_else(|| {
-            position(&|key| key.is_lost && !key.is_in_flight && are_random([&key.sent.uuid, &uuid]))
-        });
-        let index = index.unwrap_or_else(|| {
-            let sent = LostKey { operation, body: body.unwrap_or_default(), uuid: uuid.clone() };
+        let position = equal_writes().filter(|(_, key)| key.drawn.is_some()).count();
+        let is_same = |key: &RandomKey| key.drawn.as_ref().unwrap_or(&key.sent.uuid) == &uuid;
+        let is_counterpart = |key: &RandomKey| {
+            key.drawn.is_none()
+                && key.sent.position == position
+                && are_random([&key.sent.uuid, &uuid])
+        };
+        let found = equal_writes().find(|(_, key)| is_same(key));
+        let found = found.or_else(|| equal_writes().find(|(_, key)| is_counterpart(key)));
+        let index = found.map(|(index, _)| index).unwrap_or_else(|| {
+            let body = body.unwrap_or_default();
+            let sent = LostKey { operation, body, position, uuid: uuid.clone() };
             self.random_keys.push(RandomKey {
                 sent,
                 drawn: None,
@@ -232,6 +247,7 @@ impl Drop for KeyedWrite<'_> {
         if let Some(index) = self.random_key {
             let key = &mut state.random_keys[index];
             key.is_in_flight = false;
+            key.is_lost |= self.was_resent;
             key.is_lost =
                 self.status.is_none_or(|status| key.is_lost && leaves_write_unknown(status));
             key.sent.body = self.record.body_checksum().unwrap_or_default();

@@ -7,7 +7,6 @@ use outboxd_brokers::{BrokerError, Outgoing};
 use outboxd_core::success::{Purpose, Response, Sent};
 use outboxd_core::transcript::checksum;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::request_record::RequestRecord;
 use super::state::CallEgress;
@@ -39,12 +38,13 @@ impl SentList {
     }
 
     /// Adds a request that has no response yet, and returns its index.
-    pub(crate) fn start(&mut self, method: &Method, url: &str) -> usize {
+    pub(crate) fn start(&mut self, method: &Method, url: &str, is_for_endpoint: bool) -> usize {
         self.sent.push(Sent {
             purpose: if method.is_safe() { Purpose::Read } else { Purpose::Write },
             server: server_of(url).into(),
             address: checksum(url.as_bytes()),
             content: 0,
+            is_for_endpoint,
             response: Response::None,
         });
         self.sent.len() - 1
@@ -93,11 +93,17 @@ impl CallEgress {
         std::mem::take(&mut self.sent.lock())
     }
 
+    /// Notes a request that can't be parsed.
+    pub fn note_invalid(&self, method: &Method) {
+        let is_for_endpoint = false;
+        self.note_unsent(method, "", is_for_endpoint);
+    }
+
     /// Notes a request or a connection that the host has refused.
-    pub fn note_unsent(&self, method: &Method, url: &str) {
+    pub(crate) fn note_unsent(&self, method: &Method, url: &str, is_for_endpoint: bool) {
         let mut list = self.sent.lock();
         if list.sent.len() < SENT_MAX {
-            list.start(method, url);
+            list.start(method, url, is_for_endpoint);
         }
     }
 
@@ -131,6 +137,7 @@ impl CallEgress {
                     address: checksum(message.destination.as_bytes()),
                     // The ID depends on the content, unless the handler has set it.
                     content: checksum(message.id.as_bytes()),
+                    is_for_endpoint: false,
                     response: if result.is_ok() {
                         Response::Confirmed
                     } else {
@@ -158,22 +165,30 @@ fn truncated(name: &str) -> &str {
 fn asks_for_token(url: &str, body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct TokenRequest {
-        #[serde(rename = "grant_type")]
-        _grant_type: IgnoredAny,
+        grant_type: String,
     }
 
-    let has_word = |text: &[u8]| memchr::memmem::find(text, b"grant_type").is_some();
+    let contains = |text: &[u8], part: &[u8]| memchr::memmem::find(text, part).is_some();
     let has_parameter = |form: &[u8]| {
-        has_word(form)
-            && !form.contains(&b' ')
-            && form_urlencoded::parse(form).any(|(name, _)| name == "grant_type")
+        let mut parameters = form_urlencoded::parse(form);
+        !form.contains(&b' ')
+            && parameters.any(|(name, value)| name == "grant_type" && is_oauth_grant(&value))
     };
-    let is_in_body = match body.trim_ascii_start().first() {
-        Some(b'{') => has_word(body) && serde_json::from_slice::<TokenRequest>(body).is_ok(),
-        Some(b'[' | b'"' | b'<') => false,
-        _ => has_parameter(body),
-    };
+    let is_in_body = contains(body, b"grant_type")
+        && match body.trim_ascii_start() {
+            [b'{', ..] => serde_json::from_slice::<TokenRequest>(body)
+                .is_ok_and(|request| is_oauth_grant(&request.grant_type)),
+            [b'-', b'-', ..] => contains(body, b"form-data; name=\"grant_type\""),
+            _ => has_parameter(body),
+        };
     is_in_body || url.split_once('?').is_some_and(|(_, query)| has_parameter(query.as_bytes()))
+}
+
+/// Business data can have a `grant_type` too, as a stock grant does. OAuth's are URIs, or are named
+/// after what they exchange.
+fn is_oauth_grant(grant_type: &str) -> bool {
+    let words = [":", "credential", "token", "code", "password"];
+    words.iter().any(|word| grant_type.contains(word))
 }
 
 #[cfg(test)]
@@ -188,6 +203,12 @@ mod tests {
             ("?client_id=a&grant_type=client_credentials", "", true),
             ("", r#"{"comment": "a&grant_type=b"}"#, false),
             ("", r#"{"event": {"grant_type": "password"}}"#, false),
+            ("", r#"{"employee": 7, "grant_type": "ISO"}"#, false),
+            (
+                "",
+                "--a\r\nContent-Disposition: form-data; name=\"grant_type\"\r\n\r\npassword",
+                true,
+            ),
             ("?q=grant_type", "text=grant_type%3Da", false),
             ("", "please add &grant_type=password", false),
         ] {

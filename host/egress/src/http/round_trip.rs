@@ -12,7 +12,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -43,6 +43,10 @@ use crate::call::gateway::Transport;
 use crate::call::state::CallEgress;
 use crate::call::target_health::is_target_failure;
 use crate::guard::destination::Destination;
+
+/// Marks the response to a request that was sent twice, because its first connection was lost.
+#[derive(Clone, Copy)]
+pub(super) struct Resent;
 
 /// The result of sending a request on one connection.
 enum SendResult {
@@ -184,7 +188,9 @@ impl CallEgress {
         let is_resendable = resend::is_resendable(&request);
         let connect_timeout = waits.connect;
         let connect = || connector.connect(destination, connect_timeout).boxed();
+        let was_resent = AtomicBool::new(false);
         let reconnect = || {
+            was_resent.store(true, Ordering::Relaxed);
             debug!(%destination, "a reused connection to {destination} is dead; resending on a new one");
             pool.clear(destination);
             connect()
@@ -248,6 +254,9 @@ impl CallEgress {
                     waits,
                 ))
                 .await?;
+            }
+            if was_resent.load(Ordering::Relaxed) {
+                response.extensions_mut().insert(Resent);
             }
             if is_reusable && !connection.is_uploading() {
                 // The pool keeps the connection running while the guest reads the body, and may

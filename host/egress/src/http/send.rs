@@ -33,6 +33,7 @@ use super::endpoint::ToEndpoint;
 use super::placeholders::{self, Piece};
 use super::receipt::is_receipt;
 use super::recorded_body::recorded;
+use super::round_trip::Resent;
 use super::timeouts::Waits;
 use super::unfilled::{Buffered, Place};
 use super::url::Url;
@@ -121,12 +122,13 @@ impl CallEgress {
                 if self.is_mocked(&destination) {
                     request.extensions_mut().insert(RequestLine(record.history_line()));
                 }
-                let sent_index = self.sent.lock().start(&record.method, &record.url);
+                let sent_index =
+                    self.sent.lock().start(&record.method, &record.url, is_for_endpoint);
                 Ok(AdmittedRequest { destination, request, in_flight, record, sent_index })
             }
             Err(error) => {
                 record.fail(&error);
-                self.note_unsent(&record.method, &record.url);
+                self.note_unsent(&record.method, &record.url, is_for_endpoint);
                 Err(error)
             }
         }
@@ -438,6 +440,7 @@ impl CallEgress {
         let response = self.round_trip(destination, request, waits).await?;
         if let Some(write) = &mut write {
             write.status = Some(response.status().as_u16());
+            write.was_resent = response.extensions().get::<Resent>().is_some();
         }
         Ok(response)
     }

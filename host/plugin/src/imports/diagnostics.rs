@@ -25,6 +25,8 @@ pub(crate) struct Diagnostics {
     pub(crate) oversights: Vec<Oversight>,
     /// The error that replaces the handler's success. It is decided when the call has ended.
     pub(crate) unhandled_failure: Option<String>,
+    /// Whether a retry would repeat an accepted write. It is decided then too.
+    pub(crate) would_repeat_write: bool,
     /// Whether the SDK ends the call because the handler has misused it.
     pub(crate) is_refused_by_sdk: bool,
     /// Whether a batch's handler has returned a failure for some message.
@@ -41,6 +43,7 @@ impl Diagnostics {
             warning: None,
             oversights: Vec::new(),
             unhandled_failure: None,
+            would_repeat_write: false,
             is_refused_by_sdk: false,
             has_returned_failure: false,
             location: None,

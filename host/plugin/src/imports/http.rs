@@ -162,8 +162,7 @@ async fn check_and_send(
     key_use: Option<KeyUse>,
 ) -> Result<wit::Response, EgressError> {
     let (method, url, headers) = parse(&egress, &request).inspect_err(|_| {
-        // The URL is left out, since it may be what is invalid.
-        egress.note_unsent(&request.method.parse().unwrap_or(http::Method::POST), "");
+        egress.note_invalid(&request.method.parse().unwrap_or(http::Method::POST));
     })?;
     // A refused request is recorded too, so the redactor must learn the credentials in its body.
     let admitted = egress

@@ -79,7 +79,7 @@ impl WasiHttpHooks for EgressHooks {
         let checked = self
             .call
             .read_url(head.uri)
-            .inspect_err(|_| self.call.note_unsent(&method, ""))
+            .inspect_err(|_| self.call.note_invalid(&method))
             .and_then(|url| self.call.admit(head.method, url, head.headers));
         let admitted = match checked {
             Ok(admitted) => admitted,

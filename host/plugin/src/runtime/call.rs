@@ -313,6 +313,8 @@ pub(super) fn build_report(
 ) -> Report {
     let call = &mut store.data_mut().call;
     let sent = call.egress.take_sent();
+    // A batch is split instead, so that only the message with the mistake dies.
+    call.diagnostics.would_repeat_write = sent.has_unsaved_write() && !call.has_several_messages();
     let mut failed_write = None;
     if matches!(ended, CallEnd::Returned(Ok(()))) {
         match success::delivery(call, &sent, &code.setup) {
@@ -329,11 +331,7 @@ pub(super) fn build_report(
     let state = store.data();
     let call = &state.call;
     state.output.finish();
-    let observed = Observations {
-        // A batch is split instead, so that only the message with the mistake dies.
-        would_repeat_write: sent.has_unsaved_write() && !call.has_several_messages(),
-        ..observe(state, checkpoint.has_saved(), time_limit)
-    };
+    let observed = observe(state, checkpoint.has_saved(), time_limit);
     // An exception has already printed its own error, so only other traps need a backtrace.
     if let CallEnd::Failed(error) = &ended
         && !is_exception(error, &observed)
@@ -447,7 +445,7 @@ pub(super) fn observe(
             || has_saved_checkpoint,
         has_saved_checkpoint,
         has_reached_limit: call.egress.reached_limit().is_some(),
-        would_repeat_write: false,
+        would_repeat_write: call.diagnostics.would_repeat_write,
         is_refused_by_sdk: call.diagnostics.is_refused_by_sdk,
         failure: call.egress.failure(),
         unhandled_failure: call.diagnostics.unhandled_failure.clone(),

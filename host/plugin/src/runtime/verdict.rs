@@ -89,6 +89,10 @@ pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) ->
         let error =
             format!("{error}\nit is not retried, because that would repeat an accepted write");
         verdict.outcome = Outcome::Refused { reason: Reason::Denied, error };
+        // A canary that makes dead letters must not be promoted.
+        if let Evidence::UnexplainedRetry(_) = verdict.evidence {
+            verdict.evidence = Evidence::Fault;
+        }
     }
     // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated
     // without end.

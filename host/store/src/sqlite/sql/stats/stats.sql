@@ -5,6 +5,8 @@
 -- has the dead letters by topic, so ?1 limits those of all topics together.
 -- The last error is the latest by the times in the histories. If those aren't read, it is that of
 -- the newest message.
+-- SQLite expands a CTE for each reference, and allows 1,000 tables in all. So the later ones pass
+-- values on instead of referring to `counted` again.
 with recursive clock (now) as materialized (select {now}),
 {unfinished_messages},
 counted as materialized (
@@ -45,11 +47,12 @@ latest (topic, delivered) as materialized (
 many (is_delivered, is_unfinished, is_dead) as materialized (
     select
         (select total(delivered) from latest) = 20000,
-        exists (select 1 from counted where max(pending + processing, held) >= ?1),
-        ((select total(dead) from counted) >= ?1) is true
+        (max(max(pending + processing, held)) >= ?1) is true,
+        (total(dead) >= ?1) is true
+    from counted
 ),
-span (first, last, step) as materialized (
-    select ends.first, ends.last, max((ends.last - ends.first) / 20000, 1)
+span (first, last, step, is_delivered, is_dead) as materialized (
+    select ends.first, ends.last, max((ends.last - ends.first) / 20000, 1), ends.is_delivered, ends.is_dead
     from (
         select
             iif(
@@ -57,32 +60,31 @@ span (first, last, step) as materialized (
                 (select min(m.rowid) from {table} as m),
                 (select m.rowid from {table} as m where m.state = 'delivered' order by m.delivered_at limit 1)
             ) as first,
-            (select max(m.rowid) from {table} as m) as last
+            (select max(m.rowid) from {table} as m) as last,
+            many.is_delivered,
+            many.is_dead
         from many
         where many.is_delivered or many.is_unfinished or many.is_dead
     ) as ends
 ),
-place (step_at, drawn) as (
-    select span.first, 1 from span
+place (step_at, drawn, last, step, is_delivered, is_dead) as (
+    select span.first, 1, span.last, span.step, span.is_delivered, span.is_dead from span
     union all
-    select place.step_at + span.step, place.drawn * 48271 % 2147483647
+    select step_at + step, drawn * 48271 % 2147483647, last, step, is_delivered, is_dead
     from place
-    cross join span
-    where place.step_at + span.step <= span.last
+    where step_at + step <= last
 ),
 sampled as materialized (
     select
         m.topic,
-        sum(m.state = 'delivered') * span.step as delivered,
-        sum(m.state = 'pending') * span.step as pending,
-        sum(m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > (select now from clock)) * span.step as scheduled,
-        sum(m.state = 'held') * span.step as held,
-        sum(many.is_dead and m.state = 'dead' and m.reason is not 'discarded') * span.step as letters,
-        sum(many.is_dead and m.state = 'dead' and m.reason is 'discarded') * span.step as discarded
+        sum(place.is_delivered and m.state = 'delivered') * place.step as delivered,
+        sum(m.state = 'pending') * place.step as pending,
+        sum(m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > (select now from clock)) * place.step as scheduled,
+        sum(m.state = 'held') * place.step as held,
+        sum(place.is_dead and m.state = 'dead' and m.reason is not 'discarded') * place.step as letters,
+        sum(place.is_dead and m.state = 'dead' and m.reason is 'discarded') * place.step as discarded
     from place
-    cross join many
-    cross join span
-    cross join {table} as m on m.rowid = place.step_at + place.drawn % span.step
+    cross join {table} as m on m.rowid = place.step_at + place.drawn % place.step
     group by m.topic
 ),
 delivered (topic, delivered) as (
@@ -90,7 +92,7 @@ delivered (topic, delivered) as (
     from (
         select latest.topic, latest.delivered from latest
         union all
-        select s.topic, s.delivered from sampled as s where s.delivered > 0 and (select is_delivered from many)
+        select s.topic, s.delivered from sampled as s where s.delivered > 0
     ) as d
     group by d.topic
 ),
@@ -104,7 +106,7 @@ select
     coalesce(t.processing, 0) as processing,
     max(coalesce(t.held, 0), iif(t.held >= ?1, coalesce(s.held, 0), 0)) as held,
     coalesce(t.delivered, 0) as delivered,
-    coalesce((select span.step > 1 and many.is_delivered from span, many), false) as delivered_is_estimate,
+    coalesce((select span.step > 1 and span.is_delivered from span), false) as delivered_is_estimate,
     max(coalesce(t.dead - t.discarded, 0), coalesce(s.letters, 0)) + max(coalesce(t.discarded, 0), coalesce(s.discarded, 0)) as dead,
     max(coalesce(t.discarded, 0), coalesce(s.discarded, 0)) as discarded,
     (select now from clock) - max(t.oldest_due, 0) as oldest_due_ms,

@@ -109,7 +109,7 @@ fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
             "than this host provides: module table",
         ),
         // Bombs. `compiler` tries components that take long to compile.
-        (b"nested-a-thousand-times", Bytes(nested(1000)), "exports nothing"),
+        (b"nested-a-thousand-times", Bytes(nested(1000)), "exceeds limit of 1000"),
         (
             b"too-many-locals",
             binary(&core(&format!("(func (local {}))", "i64 ".repeat(60_000)))),

@@ -40,7 +40,7 @@ def check(message: Message) -> None:
     assert idempotency_key("charge") == str(uuid.uuid5(uuid.UUID(message.id), "charge"))
     assert fails(lambda: idempotency_key(""), TypeError)
     # Every SDK derives the same key from this ID.
-    sender.begin_call("01890a5d-ac96-774b-bcce-b302099a8057")
+    sender.message_id = "01890a5d-ac96-774b-bcce-b302099a8057"
     raise cancel(f"checked; the key is {idempotency_key('charge')}")
 
 

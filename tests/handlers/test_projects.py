@@ -42,6 +42,28 @@ def test_a_python_plugin_contains_neither_its_tests_nor_pytest(tmp_path: Path) -
     assert not [path for path in paths if path.startswith(("/1/_pytest/", "/1/pluggy/", "/3/outboxd/testing/"))]
 
 
+def test_a_python_build_names_the_step_that_updates_an_old_compiler(tmp_path: Path) -> None:
+    folder = new_project(tmp_path, "python")
+    (folder / ".venv").unlink()
+    tool = folder / ".venv/bin/componentize-py"
+    tool.parent.mkdir(parents=True)
+    tool.write_text("#!/bin/sh\necho componentize-py 0.25.1")
+    tool.chmod(0o755)
+    [pin] = (line for line in (folder / "requirements.txt").read_text().splitlines() if line.startswith("componentize-py"))
+
+    [error] = run(folder, "! ./build").splitlines()
+
+    assert error.startswith(f"componentize-py 0.25.1 is too old: put `{pin}` in requirements.txt")
+
+
+def test_a_python_development_build_leaves_lazy_imports_to_the_call(tmp_path: Path) -> None:
+    script = "from outboxd_build.imports import *; print(of_project({'/0/app.py': b'import early; lazy import late'}))"
+
+    found = run(new_project(tmp_path, "python"), f'PYTHONPATH=.outboxd .venv/bin/python -c "{script}"')
+
+    assert "early" in found and "late" not in found
+
+
 def test_the_fake_host_serves_http_clients_without_the_network(tmp_path: Path) -> None:
     folder = new_project(tmp_path, "js")
     shutil.copy(HERE / "inside/fake.test.js", folder)

@@ -4,9 +4,10 @@ import json
 from email.utils import parseaddr
 
 from componentize_py_types import Err
-from wit_world import exports
-from wit_world.imports import context, http, store
-from wit_world.imports.messages import Failure_Cancel, Failure_Retry, Message, Retry
+from wit.exports.outboxd import plugin_v1 as exports
+from wit.imports.outboxd.plugin_v1 import context, http
+from wit.imports.outboxd.plugin_v1.messages import Failure_Cancel, Failure_Retry, Message, Retry
+from wit.imports.wasi.config_v0_2_0_rc_1 import store
 
 URL = "https://api.resend.com/emails"
 FIELDS = {"to", "cc", "bcc", "reply_to", "subject", "text", "html"}
@@ -22,6 +23,7 @@ def cancel(reason: str) -> Err:
     return Err(Failure_Cancel(reason))
 
 
+@exports.handler.guest
 class Handler(exports.Handler):
     def handle(self, m: Message) -> None:
         sender = store.get("from")

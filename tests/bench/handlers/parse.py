@@ -3,10 +3,11 @@
 import json
 
 from componentize_py_types import Err
-from wit_world import exports
-from wit_world.imports.messages import Failure_Cancel, Message
+from wit.exports.outboxd import plugin_v1 as exports
+from wit.imports.outboxd.plugin_v1.messages import Failure_Cancel, Message
 
 
+@exports.handler.guest
 class Handler(exports.Handler):
     def handle(self, m: Message) -> None:
         if json.loads(m.payload)["do"] != "succeed":

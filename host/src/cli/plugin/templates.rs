@@ -221,6 +221,7 @@ const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "outboxd_runtime/temporary.py",
     "outboxd_runtime/threads.py",
     "outboxd_runtime/tls.py",
+    "stubs/componentize_py_exports.py",
     "stubs/componentize_py_types.py",
     "stubs/wit_world/__init__.py",
     "stubs/wit_world/exports/__init__.py",

@@ -204,7 +204,7 @@ def require_strings(**values: object) -> None:
 
 
 def text_of(what: str, value: object, advice: str = "") -> str | None:
-    if isinstance(value, dict) or callable(value):
+    if isinstance(value, Mapping) or callable(value):
         raise refusal(f"the {what} must be a string or a number{advice}")
     return None if value is None else value.decode() if isinstance(value, bytes) else well_formed(str(value))
 

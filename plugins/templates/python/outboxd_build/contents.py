@@ -100,7 +100,7 @@ def only_for_tests(site_packages: Path, contents: Contents) -> list[str]:
 
 def installed_in(folder: Path) -> set[str]:
     """Returns the entries of a folder that pip installed there."""
-    lines = (line for record in folder.glob("*.dist-info/RECORD") for line in record.read_text(encoding="utf-8").splitlines())
+    lines = (line for record in folder.glob("*.dist-info/RECORD") for line in record.read_text().splitlines())
     return {re.split("[/,]", line)[0] for line in lines} - {"", ".."}
 
 

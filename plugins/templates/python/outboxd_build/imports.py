@@ -45,6 +45,9 @@ def parse(source: bytes) -> ast.AST:
 
 
 def statements(node: ast.AST, package: str, is_optional: bool) -> Iterator[Import]:
+    # A full build does not run a `lazy import` either.
+    if getattr(node, "is_lazy", False):
+        return
     if isinstance(node, ast.Import):
         yield from (Import(module=alias.name, names=[], is_optional=is_optional) for alias in node.names)
     elif isinstance(node, ast.ImportFrom):

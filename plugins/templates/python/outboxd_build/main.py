@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import pickle
+import re
 import shutil
 import subprocess
 import sys
@@ -24,6 +25,8 @@ from .contents import SDK_FOLDER, Contents, collect, sources
 
 WORK = Path(".build")
 WIT = SDK_FOLDER / "wit"
+CODE = "outboxd:script/code@1.0.0"
+FOREIGN_INTERFACES = ["wasi:config/store@0.2.0-rc.1", "wasi:logging/logging@0.1.0-draft", CODE]
 SECTION = b"outboxd:code"
 MIB = 1 << 20
 # A relay loads no larger component.
@@ -85,15 +88,16 @@ def development_base(tool: str, contents: Contents) -> Path:
     installed = {path.split("/")[2].removesuffix(".py") for path in contents.packages} | {*contents.native}
     imported = {statement["module"].partition(".")[0] for statement in imports.of_project(sources(contents))}
     needed = {digest, *(imported & installed - {"outboxd"})}
-    if not (base.exists() and record.exists() and needed <= set(record.read_text(encoding="utf-8").split())):
+    if not (base.exists() and record.exists() and needed <= set(record.read_text().split())):
         print("building the interpreter and packages, which later --dev builds reuse", file=sys.stderr)
         record.unlink(missing_ok=True)
         componentize(tool, contents, base, is_dev=True)
-        record.write_text("\n".join(sorted(needed)), encoding="utf-8")
+        record.write_text("\n".join(sorted(needed)))
     return base
 
 
 def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> None:
+    require_version(tool)
     plan = Plan(
         packages={path: status.st_size for path, status in contents.packages.items()},
         native=contents.native,
@@ -111,9 +115,19 @@ def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> N
     environment = {**os.environ, "VIRTUAL_ENV": str(WORK)}
     finished = subprocess.run(command, env=environment, capture_output=True, text=True, errors="replace", check=False)
     if finished.returncode != 0:
-        reason = report.read_text(encoding="utf-8") if report.exists() else finished.stderr
+        reason = report.read_text() if report.exists() else finished.stderr
         sys.exit(reason.rstrip() or f"componentize-py failed with status {finished.returncode}")
-    warn_of_native_code((WORK / "native").read_text(encoding="utf-8").split())
+    warn_of_native_code((WORK / "native").read_text().split())
+
+
+def require_version(tool: str) -> None:
+    """`outboxd plugin sdk` updates these files, but not the project's requirements.txt."""
+    installed = subprocess.run([tool, "--version"], capture_output=True, text=True, check=False).stdout.strip()
+    if [int(number) for number in re.findall(r"\d+", installed)] < [0, 26]:
+        sys.exit(
+            f"{installed or tool} is too old: put `componentize-py==0.26.0` in requirements.txt, "
+            f"and run `.venv/bin/pip install -r requirements.txt` in {Path.cwd()}"
+        )
 
 
 def interpreter_world() -> list[str]:
@@ -125,8 +139,21 @@ def interpreter_world() -> list[str]:
     shutil.rmtree(wit, ignore_errors=True)
     shutil.copytree(WIT, wit)
     shutil.copy(Path(__file__).with_name("code.wit"), wit / "deps")
-    (wit / "interpreter.wit").write_text("world interpreter { include plugin-batch; import outboxd:script/code@1.0.0; }")
-    return ["-d", str(wit), "-w", "interpreter"]
+    (wit / "interpreter.wit").write_text(f"world interpreter {{ include plugin-batch; import {CODE}; }}")
+    return ["-d", str(wit), "-w", "interpreter", *module_names(wit)]
+
+
+def module_names(wit: Path) -> list[str]:
+    """Returns the arguments that name the bindings `wit_world.imports.http` and so on. By default, a name has a version in it."""
+    contract = (wit / "plugin.wit").read_text()
+    [version] = re.findall(r"^package outboxd:plugin@(.+);", contract, re.MULTILINE)
+    own = [f"outboxd:plugin/{name}@{version}" for name in re.findall(r"^interface (\S+)", contract, re.MULTILINE)]
+    arguments = ["--bindings-module=wit_world"]
+    for interface in [*own, *FOREIGN_INTERFACES]:
+        module = re.split("[/@]", interface)[1].replace("-", "_")
+        direction = "export" if module.endswith("handler") else "import"
+        arguments.append(f"--{direction}-interface-name={interface}={module}")
+    return arguments
 
 
 def warn_of_native_code(packages: list[str]) -> None:

@@ -21,6 +21,7 @@ handlers: project.Handlers | None = None
 is_new = True
 
 
+@exports.handler.guest
 class Handler(exports.Handler):
     def handle(self, m: messages.Message) -> None:
         handle, handle_batch = begin_call(m.id)
@@ -31,6 +32,7 @@ class Handler(exports.Handler):
             raise Err(failure.value)
 
 
+@exports.batch_handler.guest
 class BatchHandler(exports.BatchHandler):
     def accepts_batches(self) -> bool:
         """The host also calls this when it loads a plugin that has `false` among its settings."""

@@ -4,14 +4,13 @@ import gc
 import os
 import pickle
 import sys
-from typing import Any
 
 from . import files
 from .plan import PACKAGES, PROJECT, SDK, STANDARD_LIBRARY, WORK, Plan
 
 
-def prepare() -> Any:
-    """Returns the classes that componentize-py exports. Each import here needs what the lines before it have installed."""
+def prepare() -> None:
+    """Each import here needs what the lines before it have installed."""
     plan: Plan = pickle.loads(files.system_open(f"{WORK}/plan", "rb", 0).read())
     sys.dont_write_bytecode = True
     sys.path[:] = [STANDARD_LIBRARY, "/world", SDK, PROJECT, PACKAGES, "/bundled"]
@@ -42,7 +41,6 @@ def prepare() -> Any:
     gc.collect()
     pack.finish()
     report("native", " ".join(native.without_fallback(plan["native"])))
-    return handler.Handler, handler.BatchHandler
 
 
 def report(name: str, text: str) -> None:
@@ -65,7 +63,7 @@ def describe(error: BaseException) -> str:
 
 
 try:
-    Handler, BatchHandler = prepare()
+    prepare()
 except BaseException as error:
     report("error", describe(error))
     os._exit(1)

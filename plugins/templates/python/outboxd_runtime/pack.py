@@ -16,7 +16,7 @@ from .plan import STANDARD_LIBRARY, WORK
 # The generated bindings, and the helpers of componentize-py.
 BINDINGS = ["/world", "/bundled"]
 # Parts of the standard library that need a terminal, a screen or a process.
-UNUSED = {"config-3.14-wasm32-wasi", "curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
+UNUSED = {"config-3.15-wasm32-wasi", "curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
 
 
 def begin(packages: dict[str, int]) -> None:

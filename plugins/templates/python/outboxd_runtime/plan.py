@@ -1,4 +1,4 @@
-"""What `outboxd_build` tells the interpreter that it snapshots. Both import this file, in different versions of Python."""
+"""What `outboxd_build` tells the interpreter that it snapshots. Both import this file."""
 
 from typing import TypedDict
 

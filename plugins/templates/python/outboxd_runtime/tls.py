@@ -22,7 +22,7 @@ CONSTANTS = {
     "SSL_ERROR_": {"SSL": 1, "WANT_READ": 2, "WANT_WRITE": 3, "SYSCALL": 5, "ZERO_RETURN": 6, "EOF": 8},
     "ALERT_DESCRIPTION_": {"HANDSHAKE_FAILURE": 40, "INTERNAL_ERROR": 80},
     "HAS_": dict.fromkeys(["SNI", "ECDH", "ALPN", "TLSv1_2", "TLSv1_3"], True)
-    | dict.fromkeys(["NPN", "SSLv2", "SSLv3", "TLSv1", "TLSv1_1", "PSK", "PHA"], False),
+    | dict.fromkeys(["NPN", "SSLv2", "SSLv3", "TLSv1", "TLSv1_1", "PSK", "PSK_TLS13", "PHA"], False),
 }
 ERRORS = ["ZeroReturn", "WantRead", "WantWrite", "Syscall", "EOF"]
 
@@ -94,6 +94,7 @@ def install() -> None:
         _DEFAULT_CIPHERS="",
         txt2obj=lambda oid, name: (0, oid, oid, oid),
         nid2obj=refuse_tls,
+        get_sigalgs=list,
         get_default_verify_paths=lambda: ("SSL_CERT_FILE", "", "SSL_CERT_DIR", ""),
         RAND_status=lambda: True,
         RAND_add=ignore,

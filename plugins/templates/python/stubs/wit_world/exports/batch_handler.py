@@ -4,7 +4,7 @@
 The optional interface of a plugin that takes many messages at once. The host uses it instead of `handler` if the
 manifest has a `[batch]` table (outboxd: docs/guides/batches.md).
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass
@@ -12,5 +12,31 @@ from abc import abstractmethod
 import weakref
 
 from componentize_py_types import Result, Ok, Err, Some
+import componentize_py_exports
 
 
+
+_GUEST_RESOURCES: Tuple[Tuple[str, str, str], ...] = (
+)
+
+_GuestT = TypeVar("_GuestT")
+
+class _Guest:
+    """Registers a class as the implementation of `outboxd:plugin/batch-handler@1.3.0`."""
+
+    def __call__(self, value: type[_GuestT]) -> type[_GuestT]:
+        componentize_py_exports.register("outboxd:plugin/batch-handler@1.3.0")(value)
+        for attr, resource, scope in _GUEST_RESOURCES:
+            impl = next(
+                (cls.__dict__[attr] for cls in value.__mro__ if attr in cls.__dict__), None
+            )
+            if impl is None:
+                raise RuntimeError(
+                    f"`{value.__name__}` is registered as the implementation of "
+                    f"`outboxd:plugin/batch-handler@1.3.0`, so it must declare a class attribute `{attr}` "
+                    f"naming the class which implements the `{resource}` resource"
+                )
+            componentize_py_exports.register(scope)(impl)
+        return value
+
+guest = _Guest()

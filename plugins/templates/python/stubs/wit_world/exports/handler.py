@@ -3,7 +3,7 @@
 """
 The interface that a plugin exports.
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass
@@ -11,5 +11,31 @@ from abc import abstractmethod
 import weakref
 
 from componentize_py_types import Result, Ok, Err, Some
+import componentize_py_exports
 
 
+
+_GUEST_RESOURCES: Tuple[Tuple[str, str, str], ...] = (
+)
+
+_GuestT = TypeVar("_GuestT")
+
+class _Guest:
+    """Registers a class as the implementation of `outboxd:plugin/handler@1.3.0`."""
+
+    def __call__(self, value: type[_GuestT]) -> type[_GuestT]:
+        componentize_py_exports.register("outboxd:plugin/handler@1.3.0")(value)
+        for attr, resource, scope in _GUEST_RESOURCES:
+            impl = next(
+                (cls.__dict__[attr] for cls in value.__mro__ if attr in cls.__dict__), None
+            )
+            if impl is None:
+                raise RuntimeError(
+                    f"`{value.__name__}` is registered as the implementation of "
+                    f"`outboxd:plugin/handler@1.3.0`, so it must declare a class attribute `{attr}` "
+                    f"naming the class which implements the `{resource}` resource"
+                )
+            componentize_py_exports.register(scope)(impl)
+        return value
+
+guest = _Guest()

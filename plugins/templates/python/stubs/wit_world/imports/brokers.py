@@ -3,7 +3,7 @@
 """
 Sends to the brokers that the manifest grants. The relay holds the connections and credentials.
 """
-from typing import TypeVar, Generic, Union, Optional, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass

@@ -4,7 +4,7 @@
 Buffered HTTP requests to the hosts that the manifest grants. To stream, use `wasi:http`, which has the same
 grants and limits.
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass

@@ -6,7 +6,7 @@ The handler's input and result types.
 These types are frozen, because the linker compares them exactly. New information is added as functions of
 the imported interfaces.
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass

@@ -3,7 +3,7 @@
 """
 Publishes follow-up messages on the topics that the manifest grants.
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass

@@ -3,7 +3,7 @@
 """
 Uses a secret by name. The plugin sees a secret's value only if it may `read` it.
 """
-from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, List, Any, Self, Callable
+from typing import TypeVar, Generic, Union, Optional, Protocol, Tuple, Mapping, List, Any, Self, Callable, ClassVar
 from types import TracebackType
 from enum import Flag, Enum, auto
 from dataclasses import dataclass
@@ -43,7 +43,7 @@ def sign(secret: str, algorithm: str, data: bytes) -> bytes:
     `EdDSA` or `HS256`. The secret is a private key in PEM format, or a Google service account's JSON key. For `HS256`
     it is any text. The error says what to fix.
     
-    Raises: `componentize_py_types.Err(wit_world.imports.str)`
+    Raises: `componentize_py_types.Err(str)`
     """
     raise NotImplementedError
 def read(secret: str) -> str:
@@ -51,7 +51,7 @@ def read(secret: str) -> str:
     Returns a secret's value, if the manifest and outboxd.toml both allow that. A test case gets `{{secret:NAME}}`.
     The error says what to fix.
     
-    Raises: `componentize_py_types.Err(wit_world.imports.str)`
+    Raises: `componentize_py_types.Err(str)`
     """
     raise NotImplementedError
 def set_marker(marker: str) -> None:

@@ -1,5 +1,7 @@
 //! A handler's success is final after an accepted write. Without one, a failed request overrules it.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use outboxd_test_support::receiver::Answer;
@@ -175,6 +177,42 @@ fn a_random_key_is_kept_until_a_response_says_what_became_of_its_write() {
 }
 
 #[test]
+fn a_random_key_is_kept_if_the_relays_own_resend_finds_the_write_still_running() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    // The first connection is closed after it has received the write.
+    let server = std::thread::spawn(move || {
+        let mut keys = Vec::new();
+        for statuses in [&[Some(200), None][..], &[Some(409), Some(200), Some(200)]] {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map(Result::unwrap);
+            for status in statuses {
+                let head = Vec::from_iter(lines.by_ref().take_while(|line| !line.is_empty()));
+                keys.extend(
+                    head.into_iter().filter(|line| line.starts_with("idempotency-key: sdk")),
+                );
+                if let Some(status) = status {
+                    write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n").unwrap();
+                }
+            }
+        }
+        keys
+    });
+    let source = Source::new();
+    source.write(&format!(
+        "o.get('http://{address}');
+        if (!o.request('POST', 'http://{address}', {{ 'idempotency-key': `sdk-${{o.uuid()}}` }}).ok) throw o.retry('busy');"
+    ));
+    let id = source.stage.publish("orders", "{}");
+
+    let _relay = source.stage.relay();
+    source.stage.wait_until(&id, "delivered");
+
+    let keys = server.join().unwrap();
+    assert!(keys.len() == 3 && keys.iter().all(|key| *key == keys[0]), "{keys:?}");
+}
+
+#[test]
 fn no_other_key_is_changed_after_a_lost_response() {
     for (key, body) in [
         ("o.uuid()", "o.uuid()"),
@@ -246,6 +284,7 @@ fn a_second_body_under_an_accepted_key_is_not_sent() {
     assert_eq!(requests_of(&in_turn("'x-signature': `${sku}`")), (1, true));
     assert_eq!(requests_of(at_once), (1, true));
     assert_eq!(requests_of(&in_turn("'stripe-account': `${sku}`")), (2, false));
+    assert_eq!(requests_of(&in_turn("'x-candidate': `${sku}`")), (2, false));
     source.target.script([Answer::status(422)]);
     assert_eq!(requests_of(&in_turn("")), (2, false));
     source.manifest("[warnings]\nidempotency_key = false");

@@ -474,3 +474,23 @@ fn a_setting_keeps_its_type_under_an_override_and_each_warning_is_logged_once() 
     assert_eq!(log.matches("looks like seconds").count(), 1, "{log}");
     assert!(shown.contains("looks like seconds"), "{shown}");
 }
+
+#[test]
+fn a_leak_in_a_reused_instance_fails_no_message() {
+    let stage = Stage::any();
+    save(
+        &stage,
+        "orders.toml",
+        "instances.reuse = 100\n[limits]\nconcurrency = 1\nmemory = '32MiB'",
+    );
+    let source = "const kept = [];
+        export function handle() { console.log(`call ${kept.push(new Uint8Array(1 << 20))};`); }";
+    save(&stage, "orders.js", source);
+    stage.publish_lines("orders", &vec!["{}".into(); 60]);
+
+    let log = stage.outboxd(&["run", "--once"]).stderr;
+
+    assert_eq!(log.matches(" call ").count(), 60, "{log}");
+    assert!(log.contains("call 3;") && !log.contains("retried"), "{log}");
+    stage.wait_until_delivered(60);
+}

@@ -21,7 +21,9 @@ export interface Sent {
 }
 
 const KEY_HEADER = /^(idempotency-key|x-idempotency-key|paypal-request-id)$/i;
-const VARYING_HEADER = /length|date|timestamp|signature|digest|trace|baggage|b3|x-request-id|datadog|newrelic|correlation/i;
+const TOKEN_REQUEST = /(?:[?&]grant_type=|"grant_type"\s*:\s*")[\w.]*(:|%3A|credential|token|code|password)/;
+const VARYING_HEADER =
+  /\b(content-length|x-request-id|date|timestamp|signature|digest|trace(parent|state)?|baggage|b3|datadog)\b/i;
 const MOVED = [301, 307, 308];
 
 const isAccepted = ({ kind, status = 500, isUnread }: Sent): boolean =>
@@ -36,7 +38,7 @@ const resultOf = ({ url, status }: Sent): string =>
 
 export function sentOf(step: string, { method, url, headers, body }: HostRequest): Sent {
   const text = Buffer.from(body).toString('latin1');
-  const kind = !isWrite(method) ? 'read' : /[?&]grant_type=|"grant_type"\s*:/.test(`${url}&${text}`) ? 'token' : 'write';
+  const kind = !isWrite(method) ? 'read' : TOKEN_REQUEST.test(`${url}&${text}`) ? 'token' : 'write';
   // A multipart body or a signed token differs each time it is built.
   const isComparable = kind !== 'read' && headers.some(([name]) => KEY_HEADER.test(name)) && !/^--|\.eyJ/.test(text);
   const stable = headers.filter(([name]) => !VARYING_HEADER.test(name)).map(([name, value]) => [name.toLowerCase(), value]);

@@ -173,3 +173,21 @@ fn a_message_that_expires_after_its_handler_has_succeeded_still_publishes() {
     assert_eq!(receiver.count(), 1);
     assert_eq!(follow_ups(&stage), [7]);
 }
+
+#[test]
+fn a_message_whose_row_cannot_keep_its_follow_ups_is_dead_at_once() {
+    let stage = Stage::sqlite();
+    let receiver = install(&stage, "");
+    break_trigger(&stage);
+    sql::execute(
+        &stage.database,
+        "create trigger short_history before update on outbox when new.history like '%kept-%'
+         begin select raise(abort, 'too long'); end",
+    );
+    let id = stage.publish("texts", "7");
+
+    let _relay = stage.relay();
+
+    assert_says(&stage.wait_until(&id, "dead")["last_error"], "can't store its follow-ups");
+    assert_eq!(receiver.count(), 1);
+}

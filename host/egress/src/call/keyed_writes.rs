@@ -22,22 +22,6 @@ use super::request_record::RequestRecord;
 use super::state::CallEgress;
 use crate::http::body::{RequestBody, full};
 
-/// Headers with one of these in their name differ between the sends of one write.
-const VARYING_HEADERS: [&str; 12] = [
-    "content-length",
-    "date",
-    "timestamp",
-    "signature",
-    "digest",
-    "trace",
-    "baggage",
-    "b3",
-    "x-request-id",
-    "x-datadog-",
-    "newrelic",
-    "correlation-id",
-];
-
 /// The writes of a call that have an idempotency key.
 #[derive(Default)]
 pub(crate) struct KeyedWrites {
@@ -262,13 +246,21 @@ fn hash_operation(step: u32, record: &RequestRecord, headers: &HeaderMap) -> u64
         (step, parts).hash(&mut hasher);
         hasher.finish()
     };
-    let is_stable = |name: &str| !VARYING_HEADERS.iter().any(|part| name.contains(part));
     // Adding the hashes makes the order of the headers irrelevant.
     headers
         .iter()
-        .filter(|(name, _)| is_stable(name.as_str()))
+        .filter(|(name, _)| !differs_between_sends(name.as_str()))
         .map(|(name, value)| hash((name.as_str(), value.as_bytes())))
         .fold(hash((record.method.as_str(), record.url.as_bytes())), u64::wrapping_add)
+}
+
+/// Returns whether a header is a length, a date, a signature or part of a trace.
+fn differs_between_sends(name: &str) -> bool {
+    let is_varying = |word| {
+        matches!(word, "date" | "timestamp" | "signature" | "digest")
+            || matches!(word, "traceparent" | "tracestate" | "trace" | "baggage" | "b3" | "datadog")
+    };
+    matches!(name, "content-length" | "x-request-id") || name.split('-').any(is_varying)
 }
 
 fn contains_uuid(message: &Message, uuid: &str) -> bool {

@@ -11,7 +11,8 @@ if TYPE_CHECKING:
     from .fake_host import FakeHost
 
 KEY_HEADERS = {"idempotency-key", "x-idempotency-key", "paypal-request-id"}
-VARYING_HEADER = "length|date|timestamp|signature|digest|trace|baggage|b3|x-request-id|datadog|newrelic|correlation"
+TOKEN_REQUEST = rb'(?:[?&]grant_type=|"grant_type"\s*:\s*")[\w.]*(:|%3A|credential|token|code|password)'
+VARYING_HEADER = r"\b(content-length|x-request-id|date|timestamp|signature|digest|trace(parent|state)?|baggage|b3|datadog)\b"
 OPT_OUT = "set warnings.{} = false in the manifest, and in the `warnings` of deliver"
 MOVED = (301, 307, 308)
 
@@ -33,7 +34,7 @@ class Sent:
     is_unread: bool = False
 
     def is_write(self) -> bool:
-        is_for_token = re.search(rb'[?&]grant_type=|"grant_type"\s*:', self.url.encode() + b"&" + self.body)
+        is_for_token = re.search(TOKEN_REQUEST, self.url.encode() + b"&" + self.body)
         return self.method not in READS and not is_for_token
 
     def is_accepted(self) -> bool:

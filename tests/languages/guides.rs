@@ -85,7 +85,7 @@ const JS_MISTAKES: &[(&str, &str, &str)] = &[
     ("throw-an-object", "fault", "handle threw {\"code\":7}: throw an Error"),
     ("throw-nothing", "fault", "handle threw nothing: throw an Error"),
     ("wait-for-ever", "fault", "handle waits for a promise that never settles"),
-    ("fail-after-the-answer", "retry", "no response: denied"),
+    ("fail-after-the-answer", "retry", "ignored a failed request to elsewhere.example"),
     (
         "fail-in-a-timer",
         "fault",
@@ -264,7 +264,7 @@ fn c() {
         mistakes: &[
             ("forget-a-cancel", "cancel", "an order cannot cost less than nothing"),
             ("forget-a-request", "retry", "no response: "),
-            ("forget-a-send", "retry", "denied: "),
+            ("forget-a-send", "fault", "denied: "),
             ("no-reason", "fault", "deliver returned false, but nothing says why"),
             ("no-url", "retry", "there is no URL; is it in [settings] of the manifest?"),
             ("assert", "fault", "Assertion failed: url == NULL"),

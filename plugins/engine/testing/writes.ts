@@ -82,7 +82,7 @@ export function decide(call: Call, returned: Verdict[], given: Given): Verdict[]
     error = reports[0] ?? (failure ? `the handler returned after ${resultOf(failure)}: ${advice}` : undefined);
   } else if (returned.length > 1) {
     const lost = failed.find((each) => each.isUnread && servers.includes(serverOf(each)));
-    error = lost && `the handler ignored ${resultOf(lost)}, which accepted other writes of the batch: return its failure`;
+    error = lost && `the handler ignored ${resultOf(lost)}, so a message may not have arrived: check the status`;
   }
   const shown = failed.findLast((each) => each.isUnread) ?? (hasFailures ? undefined : failed.at(-1));
   if (shown && isChecked && !error) effects.warnings.push(`delivered although a write failed: ${resultOf(shown)}`);

@@ -90,7 +90,7 @@ def decide(returned: list[Verdict], host: FakeHost) -> list[Verdict]:
         errors = host.reports + [f"the handler returned after {each.result()}: {advice}" for each in failures[-1:] if is_open]
     elif len(returned) > 1:
         lost = (each.result() for each in unread if with_host("", "", each.url) in servers)
-        errors = [f"the handler ignored {each}, which accepted other writes of the batch: return its failure" for each in lost]
+        errors = [f"the handler ignored {each}, so a message may not have arrived: check the status" for each in lost]
     if (shown := unread or ([] if has_failures else failed)) and is_checked and not errors:
         host.delivery.warnings.append(f"delivered although a write failed: {shown[-1].result()}")
     return [Verdict("retry", errors[0]) if errors and each.outcome == "success" else each for each in returned]

@@ -1,4 +1,5 @@
-//! A handler's success is final after an accepted write. Without one, a failed request overrules it.
+//! A handler's success is final after an accepted write. Without one, a failed request overrules
+//! it.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -149,7 +150,8 @@ fn a_refusal_is_retried_if_that_repeats_no_write() {
     }
 }
 
-/// Returns the keys that the target gets if its first response is lost, and the next are `statuses`.
+/// Returns the keys that the target gets if its first response is lost, and the next are
+/// `statuses`.
 fn keys_after_lost_response(key: &str, body: &str, statuses: &[u16]) -> Vec<String> {
     let source = Source::new();
     source.manifest("[retry]\nmax_attempts = 1");

@@ -1,8 +1,8 @@
 //! Remembers the random idempotency keys of writes that got no response.
 //!
 //! Vendors' SDKs draw a key for each write. The target may have acted on one whose response was
-//! lost, and would act again under a new key. So the next attempt sends that write under the earlier
-//! one. Within one call, another key means another write.
+//! lost, and would act again under a new key. So the next attempt sends that write under the
+//! earlier one. Within one call, another key means another write.
 
 use serde::{Deserialize, Serialize};
 use uuid::{Uuid, Variant, Version};
@@ -33,9 +33,9 @@ pub fn split_at_uuid(key: &str) -> Option<[&str; 3]> {
     })
 }
 
-/// Returns whether a handler draws its keys at random, given two of them. A name-based UUID, such as
-/// that of `idempotencyKey`, changes only if the handler wants a new key. Stripe's SDK for Python
-/// leaves the version random too, so one key alone may look name-based.
+/// Returns whether a handler draws its keys at random, given two of them. A name-based UUID, such
+/// as that of `idempotencyKey`, changes only if the handler wants a new key. Stripe's SDK for
+/// Python leaves the version random too, so one key alone may look name-based.
 pub fn are_random(uuids: [&str; 2]) -> bool {
     let is_name_based = |uuid: Uuid| {
         uuid.get_version() == Some(Version::Sha1) && uuid.get_variant() == Variant::RFC4122

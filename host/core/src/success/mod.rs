@@ -1,8 +1,8 @@
 //! Decides whether a handler's success delivers its message.
 //!
 //! An optional request looks the same as one whose failure the handler has overlooked. So a success
-//! is final once a target has accepted a write, which a retry would repeat. Only a call without such
-//! a write can be overruled.
+//! is final once a target has accepted a write, which a retry would repeat. Only a call without
+//! such a write can be overruled.
 
 mod oversight;
 #[cfg(test)]
@@ -199,8 +199,8 @@ impl SuccessfulCall<'_> {
         failures.last().filter(|_| !self.is_failure_handled()).map(returned_after)
     }
 
-    /// Looks for an overlooked write that is a message's delivery, and so can't be optional. That is
-    /// one to the customer's endpoint, or one of a batch whose server has accepted others.
+    /// Looks for an overlooked write that is a message's delivery, and so can't be optional. That
+    /// is one to the customer's endpoint, or one of a batch whose server has accepted others.
     fn error_of_lost_message(
         &self,
         failures: &[Failure<'_>],

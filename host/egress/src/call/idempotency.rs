@@ -1,5 +1,5 @@
-//! Compares the idempotency keys of a test case with those of its retry, for `plugin test`. It warns
-//! about two mistakes:
+//! Compares the idempotency keys of a test case with those of its retry, for `plugin test`. It
+//! warns about two mistakes:
 //!
 //! - The key changes on a retry, so the target may act twice.
 //! - The body changes on a retry under the same key, so the target may reject the request

@@ -105,7 +105,8 @@ pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) ->
     verdict
 }
 
-/// Returns whether the host or the SDK has ended the call with a refusal that a retry would get too.
+/// Returns whether the host or the SDK has ended the call with a refusal that a retry would get
+/// too.
 fn is_ended_by_refusal(ended: &CallEnd, observed: &Observations) -> bool {
     // A call that has saved its progress continues with new budgets in the next attempt.
     let can_continue = observed.has_saved_checkpoint;

@@ -150,8 +150,8 @@ pub fn repeated_success(unpublished: &Unpublished) -> CallResult {
     }
 }
 
-/// Dead-letters a message whose row can't hold its follow-ups either. A retry would call its handler
-/// again.
+/// Dead-letters a message whose row can't hold its follow-ups either. A retry would call its
+/// handler again.
 pub fn give_up_follow_ups(settlement: &mut Settlement, error: &str) {
     let error = format!(
         "the database can't store its follow-ups, so a redrive calls the handler again: {error}"

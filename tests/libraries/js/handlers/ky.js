@@ -8,6 +8,6 @@ export async function handle() {
     log((await ky.post(`${setting('api')}/orders`, { json: { order: 7 }, headers }).json()).id);
   } catch (error) {
     if (!(error instanceof HTTPError)) throw error;
-    throw failure(error.response.status, `${error.name}: ${(await error.response.json()).message}`);
+    throw failure(error.response.status, `${error.name}: ${error.data.message}`);
   }
 }

@@ -7,13 +7,13 @@ import { BUNDLER, BuildError } from './project.mjs';
 
 /** In the order in which they load. */
 const PACKAGES = {
-  '@formatjs/intl-getcanonicallocales': '3.4.2',
-  '@formatjs/intl-locale': '5.5.2',
-  '@formatjs/intl-pluralrules': '7.1.2',
-  '@formatjs/intl-numberformat': '10.1.2',
+  '@formatjs/intl-getcanonicallocales': '4.0.2',
+  '@formatjs/intl-locale': '5.6.2',
+  '@formatjs/intl-pluralrules': '7.2.1',
+  '@formatjs/intl-numberformat': '10.2.1',
   '@formatjs/intl-datetimeformat': '8.2.2',
   '@formatjs/intl-relativetimeformat': '13.0.5',
-  '@formatjs/intl-listformat': '9.1.2',
+  '@formatjs/intl-listformat': '9.1.3',
 };
 const DEFAULT_LOCALE = 'en-US';
 const EXAMPLE = '"outboxd": { "locales": ["de-DE"] }';

@@ -1,7 +1,7 @@
 // The script fetches and completes 500 jobs at a time without a pause, which is faster than pg-boss's own polling
 // worker.
 import pg from "pg";
-import PgBoss from "pg-boss";
+import { PgBoss } from "pg-boss";
 
 const [connectionString, count] = [process.argv[2], Number(process.argv[3])];
 const boss = new PgBoss({ connectionString, supervise: false, schedule: false });
@@ -9,7 +9,7 @@ await boss.start();
 await boss.createQueue("noop");
 for (let from = 0; from < count; from += 1000) {
   const size = Math.min(1000, count - from);
-  await boss.insert(Array.from({ length: size }, () => ({ name: "noop", data: { order: 1 } })));
+  await boss.insert("noop", Array.from({ length: size }, () => ({ data: { order: 1 } })));
 }
 const pool = new pg.Pool({ connectionString });
 await pool.query("vacuum analyze");

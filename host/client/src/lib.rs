@@ -50,7 +50,6 @@ mod publish;
 mod replace;
 mod routines;
 mod sqlite;
-pub mod standalone;
 pub mod testing;
 
 pub use cancel::{Cancelled, cancel, cancel_id};

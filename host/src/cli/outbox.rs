@@ -250,7 +250,7 @@ pub async fn keep_writable(
         let options = command_options(config, &outbox)
             .map_err(|error| OutboxError::broken(error.to_string()))?;
         // A server that is read-only counts as unavailable here.
-        match outboxd_store::primary_url(&options).await {
+        match outboxd_store::find_primary(&options).await {
             Err(error) if error.is_unavailable() => Err(error),
             // The command itself explains other errors better.
             _ => Ok(()),

@@ -9,9 +9,11 @@ use anyhow::{Context as _, anyhow};
 use clap::Args;
 use outboxd_admin::operations::format::counted;
 use outboxd_base::input::{self, without_bom};
-use outboxd_client::standalone::publish_batches;
-use outboxd_client::{Insertion, NewMessage, PublishError, Published};
-use outboxd_store::{ErrorCause, StoreOptions, classify_error, primary_url};
+use outboxd_client::{
+    Insertion, NewMessage, Outbox, OutboxDatabase, PublishError, Published, publish_all,
+};
+use outboxd_store::{ErrorCause, Primary, StoreOptions, classify_error, find_primary};
+use sqlx::{ConnectOptions, Connection};
 
 use super::options::{Global, content_type, duration, name_and_value};
 use super::{outbox, output, settings};
@@ -21,6 +23,8 @@ use outboxd_config::{Config, OutboxConfig, WrongSettings};
 const BATCH_LINES_MAX: usize = 1000;
 /// A batch ends early when it reaches this many bytes.
 const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The longest wait for another process that writes to the SQLite file.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct PublishArgs {
@@ -71,14 +75,14 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     if args.lines {
         return publish_lines(&config, &outbox, &options, &args).await;
     }
-    let messages = vec![with_options(&args, read_message(&args, config.payload_max)?)];
-    let url = primary_url(&options).await?;
-    let published =
-        outboxd_client::standalone::publish(&url, &outbox.table, config.payload_max, messages);
-    let published = published
-        .await
-        .map_err(|error| explain(error, &url))
-        .with_context(|| outbox.described())?;
+    let mut message = Some(with_options(&args, read_message(&args, config.payload_max)?));
+    let mut published = Vec::new();
+    let next_batch = || Ok(message.take().map(|message| vec![message]));
+    let keep_results = |results| {
+        published = results;
+        Ok(())
+    };
+    publish_batches(&outbox, &options, next_batch, keep_results).await?;
     note_duplicates(count_duplicates(&published));
     if args.json {
         return output::json(&published);
@@ -86,6 +90,50 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     for message in published {
         output::line(message.id);
     }
+    Ok(())
+}
+
+/// Publishes the batches that `next` returns until it returns `None`, all in one transaction.
+/// `on_published` receives the results of each batch. An error from either rolls everything back.
+async fn publish_batches(
+    config: &OutboxConfig,
+    options: &StoreOptions,
+    next: impl FnMut() -> Result<Option<Vec<NewMessage>>, PublishError>,
+    on_published: impl FnMut(Vec<Published>) -> Result<(), PublishError>,
+) -> anyhow::Result<()> {
+    // A single transaction gains little from prepared statements, and a pooler could refuse them.
+    let outbox = Outbox::new(&config.table)?.payload_max(options.payload_max).behind_pooler();
+    let published = match find_primary(options).await? {
+        Primary::Postgres(server) => {
+            let server = server.application_name("outboxd publish");
+            in_transaction(server, "begin", &outbox, next, on_published).await
+        }
+        Primary::MySql(server) => {
+            in_transaction(server, "start transaction", &outbox, next, on_published).await
+        }
+        Primary::Sqlite(file) => {
+            let file = file.busy_timeout(BUSY_TIMEOUT);
+            in_transaction(file, "begin immediate", &outbox, next, on_published).await
+        }
+    };
+    published.map_err(|error| explain(error, &options.url)).with_context(|| config.described())
+}
+
+async fn in_transaction<C: Connection<Database: OutboxDatabase>>(
+    server: impl ConnectOptions<Connection = C>,
+    begin: &'static str,
+    outbox: &Outbox,
+    mut next: impl FnMut() -> Result<Option<Vec<NewMessage>>, PublishError>,
+    mut on_published: impl FnMut(Vec<Published>) -> Result<(), PublishError>,
+) -> Result<(), PublishError> {
+    let mut connection = server.connect().await?;
+    let mut transaction = connection.begin_with(begin).await?;
+    while let Some(messages) = next()? {
+        on_published(publish_all(&mut transaction, outbox, &messages).await?)?;
+    }
+    transaction.commit().await?;
+    // The messages are committed: an error while closing changes nothing.
+    let _ = connection.close().await;
     Ok(())
 }
 
@@ -171,8 +219,6 @@ async fn publish_lines(
 ) -> anyhow::Result<()> {
     let mut payloads = BufReader::new(spool_lines(config.payload_max)?).lines();
     let mut results = BufWriter::new(temporary_file()?);
-    // `publish_batches` calls `next_batch` until that returns `None`, and passes each batch's
-    // results to `write_results`.
     let next_batch = || {
         let mut batch = Vec::new();
         let mut bytes = 0;
@@ -201,10 +247,7 @@ async fn publish_lines(
         }
         Ok(())
     };
-    let url = primary_url(options).await?;
-    let published =
-        publish_batches(&url, &outbox.table, config.payload_max, next_batch, write_results);
-    published.await.map_err(|error| explain(error, &url)).with_context(|| outbox.described())?;
+    publish_batches(outbox, options, next_batch, write_results).await?;
     note_duplicates(duplicates);
     if args.json {
         let end_of_array = if has_results { "\n]\n" } else { "[]\n" };

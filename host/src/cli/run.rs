@@ -14,7 +14,7 @@ use super::change::ChangeGuard;
 use super::options::Global;
 use super::{capture, outbox, output, settings};
 use outboxd_config::print;
-use outboxd_config::{Overrides, Purpose};
+use outboxd_config::{Config, OutboxSource, Overrides, Purpose, WrongSettings};
 use outboxd_daemon::process::shutdown;
 use outboxd_daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
 
@@ -29,6 +29,7 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let config = &load()?;
     let options = store_options(config)?;
     if args.check {
+        check_urls(config)?;
         output::line(print::settings(config));
         return Ok(ExitCode::SUCCESS);
     }
@@ -69,6 +70,20 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
         // A signal stopped the relay while it was starting.
         None => Ok(ExitCode::SUCCESS),
     }
+}
+
+/// Fails on a database URL that a relay would refuse.
+fn check_urls(config: &Config) -> anyhow::Result<()> {
+    let single = OutboxSource::Fixed(Box::new(config.single_outbox()));
+    let sources = if config.outboxes.is_empty() { &[single][..] } else { &config.outboxes };
+    for source in sources {
+        for url in source.urls() {
+            // Any name serves for the outboxes that a query will discover.
+            outboxd_store::check_url(&url.replace("{name}", "name"))
+                .map_err(|error| WrongSettings::of(&source.settings().database_from, error))?;
+        }
+    }
+    Ok(())
 }
 
 /// The exit code of a relay that stopped: 1 if it interrupted calls or could not save every result.

@@ -80,7 +80,7 @@ pub fn database_in_file(global: &Global) -> Option<String> {
     }
 }
 
-fn path(global: &Global) -> PathBuf {
+pub fn path(global: &Global) -> PathBuf {
     global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"))
 }
 

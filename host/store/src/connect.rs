@@ -7,12 +7,15 @@ use std::time::Duration;
 use crate::delivery::DeliveryStore;
 use outboxd_core::DatabaseKind;
 use outboxd_core::connection::SeenAddresses;
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::sqlite::SqliteConnectOptions;
 
+use crate::connector::Driver as _;
 use crate::error::{driver_error, with_timeout};
 use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
-use crate::sqlite::{Sqlite, open_error};
+use crate::sqlite::{self, Sqlite, open_error};
 use crate::{OutboxAdmin, OutboxError, StoreOptions};
 
 /// One outbox, with an interface for relays and one for operators.
@@ -61,18 +64,33 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Arc<[SocketAddr]
     Ok(addresses.into())
 }
 
-/// Connects once, as a relay does, and returns a URL of the server that it chose, for use with
-/// sqlx.
-pub async fn primary_url(options: &StoreOptions) -> Result<String, OutboxError> {
+/// The driver's options for the server that a relay would use.
+pub enum Primary {
+    Postgres(PgConnectOptions),
+    MySql(MySqlConnectOptions),
+    Sqlite(SqliteConnectOptions),
+}
+
+/// Connects once, as a relay does, for a caller that opens its own connections.
+pub async fn find_primary(options: &StoreOptions) -> Result<Primary, OutboxError> {
     const TIMEOUT: Duration = Duration::from_secs(60);
-    match kind(&options.url)? {
-        DatabaseKind::Postgres => {
-            Ok(with_timeout(TIMEOUT, postgres::connector(options)?.find_primary()).await?.url)
-        }
+    Ok(match kind(&options.url)? {
+        DatabaseKind::Postgres => Primary::Postgres(
+            with_timeout(TIMEOUT, postgres::connector(options)?.find_primary()).await?,
+        ),
         DatabaseKind::MySql => {
-            Ok(with_timeout(TIMEOUT, mysql::connector(options)?.find_primary()).await?.url)
+            Primary::MySql(with_timeout(TIMEOUT, mysql::connector(options)?.find_primary()).await?)
         }
-        DatabaseKind::Sqlite => Ok(options.url.clone()),
+        DatabaseKind::Sqlite => Primary::Sqlite(sqlite::parse_url(&options.url)?),
+    })
+}
+
+/// Fails if a relay would refuse the URL. It doesn't connect.
+pub fn check_url(url: &str) -> Result<(), OutboxError> {
+    match kind(url)? {
+        DatabaseKind::Postgres => PgConnection::servers(url).map(drop),
+        DatabaseKind::MySql => MySqlConnection::servers(url).map(drop),
+        DatabaseKind::Sqlite => sqlite::parse_url(url).map(drop),
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::Tls;
 use outboxd_core::connection::SeenAddresses;
 use parking_lot::Mutex;
 use sqlx::{ConnectOptions, Connection};
@@ -19,6 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use crate::error::shortage;
+use crate::tls::Certificates;
 use crate::{ErrorCause, OutboxError, UrlReader, tls};
 
 /// If a server has not responded after this time, the next one is tried in parallel.
@@ -42,8 +44,8 @@ pub(crate) trait Driver: Connection + Sized + 'static {
     /// Connects to this address, and still verifies the certificate against the host name.
     fn at_address(server: &Server<Self>, address: IpAddr) -> Self::Options;
 
-    /// The URL that has the same effect as [`Driver::at_address`].
-    fn url_at(server: &Server<Self>, address: IpAddr) -> String;
+    /// Adds the certificates to a server's options.
+    fn with_certificates(options: Self::Options, certificates: Certificates) -> Self::Options;
 
     /// Names the Unix socket of a server without a host.
     fn socket(options: &Self::Options) -> String;
@@ -51,9 +53,9 @@ pub(crate) trait Driver: Connection + Sized + 'static {
 
 /// One server of a URL.
 pub(crate) struct Server<C: Connection> {
-    /// A URL that names only this server.
-    pub(crate) url: String,
+    /// The certificates that `tls` names are added just before a connection is opened.
     pub(crate) options: C::Options,
+    pub(crate) tls: Tls,
     /// The host name or address, and the port. `None` for a Unix socket.
     pub(crate) host: Option<(String, u16)>,
 }
@@ -105,11 +107,11 @@ impl<C: Driver> Connector<C> {
     }
 
     /// Finds the primary for a caller that has to open its connection itself.
-    pub(crate) async fn find_primary(&self) -> Result<Server<C>, OutboxError> {
+    pub(crate) async fn find_primary(&self) -> Result<C::Options, OutboxError> {
         let Opened { mut connection, server } = self.open().await?;
         let is_writable = connection.is_writable().await?;
         let _ = connection.close().await;
-        if is_writable { Ok(server) } else { Err(OutboxError::read_only()) }
+        if is_writable { Ok(server.options) } else { Err(OutboxError::read_only()) }
     }
 
     /// Opens a connection with adjusted options. If the URL has several hosts, or its host has
@@ -151,10 +153,16 @@ impl<C: Driver> Connector<C> {
         Ok(opened)
     }
 
-    /// Reads the current URL, which may block, and parses it.
+    /// Reads the current URL and its certificates, which may block.
     async fn read_servers(&self) -> Result<Vec<Server<C>>, OutboxError> {
         let read_url = self.read_url.clone();
-        let mut reading = spawn_blocking(move || C::servers(&read_url()));
+        let with_certificates = |server: Server<C>| {
+            let options = C::with_certificates(server.options, Certificates::read(&server.tls)?);
+            Ok(Server { options, ..server })
+        };
+        let mut reading = spawn_blocking(move || {
+            C::servers(&read_url())?.into_iter().map(with_certificates).collect()
+        });
         let servers = match timeout(PROBE_THREADS_AFTER, &mut reading).await {
             Ok(servers) => servers,
             // If Tokio cannot start a thread, it queues the task without an error. That would end
@@ -235,10 +243,9 @@ async fn split_by_address<C: Driver>(
     };
     let addresses: Vec<SocketAddr> =
         lookup_host((name.as_str(), port)).await.map_err(unresolved)?.collect();
-    let is_ambiguous = addresses.len() > 1;
     let server_at = |address: SocketAddr| Server {
-        url: if is_ambiguous { C::url_at(&server, address.ip()) } else { server.url.clone() },
         options: C::at_address(&server, address.ip()),
+        tls: server.tls.clone(),
         host: Some((address.ip().to_string(), port)),
     };
     Ok(addresses.into_iter().map(server_at).collect())
@@ -312,6 +319,6 @@ async fn open_and_check<C: Driver>(server: Server<C>) -> Result<(Opened<C>, bool
 async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, OutboxError> {
     match server.options.connect().await {
         Ok(connection) => Ok(Opened { connection, server }),
-        Err(error) => Err(tls::explain(&error, &server.url).unwrap_or_else(|| error.into())),
+        Err(error) => Err(tls::explain(&error).unwrap_or_else(|| error.into())),
     }
 }

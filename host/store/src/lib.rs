@@ -72,7 +72,7 @@ pub use admin::{
     MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection,
     SnapshotHolder, SpacedTopic, TopicStats,
 };
-pub use connect::{Store, primary_url};
+pub use connect::{Primary, Store, check_url, find_primary};
 pub use deploys::{OutboxDeploys, PauseChange, Paused, PluginPause};
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};

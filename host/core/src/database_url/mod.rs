@@ -8,7 +8,9 @@ mod mysql;
 mod parts;
 mod postgres;
 mod postgres_tls;
+mod tls;
 
 pub use kind::DatabaseKind;
-pub use mysql::{check_mysql_url, mysql_url};
-pub use postgres::{PostgresUrl, postgres_url, postgres_url_at};
+pub use mysql::MySqlUrl;
+pub use postgres::{PostgresUrl, postgres_url_at};
+pub use tls::{Authority, Tls, TlsMode};

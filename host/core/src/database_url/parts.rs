@@ -1,5 +1,7 @@
 //! Splits a database URL. A URL parser would reject lists of hosts, and a user without a host.
 
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
 /// The parts of a URL, still percent-encoded.
 pub(super) struct Parts<'a> {
     pub(super) is_jdbc: bool,
@@ -33,6 +35,9 @@ impl<'a> Parts<'a> {
         // comes after it, and the start of the password looks like a port.
         let may_be_password = after_authority.contains('@');
         let (userinfo, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        if hosts.starts_with("tcp(") {
+            return Err("write its address without \"tcp(…)\"".into());
+        }
         let is_port = |port: &str| port.is_empty() || port.parse::<u16>().is_ok();
         if !hosts.split(',').all(|host| is_port(split_port(host).1)) {
             if may_be_password {
@@ -50,18 +55,35 @@ impl<'a> Parts<'a> {
         Ok(Parts { is_jdbc, userinfo, hosts, path, parameters, may_be_password })
     }
 
-    /// Returns how an error or warning refers to a parameter: by its name, or by its position if
-    /// the name could be part of a password.
-    pub(super) fn describe(&self, index: usize) -> String {
+    /// Decodes a parameter's value. As in libpq, a plus sign is itself, except for JDBC.
+    pub(super) fn decode(&self, value: &str) -> String {
+        let value = if self.is_jdbc { value.replace('+', " ") } else { value.to_owned() };
+        percent_decode_str(&value).decode_utf8_lossy().into_owned()
+    }
+
+    /// Fails unless a parameter that we don't know can be ignored. The error gives the parameter's
+    /// position instead of its name if that could be part of a password.
+    pub(super) fn ignore(&self, index: usize) -> Result<(), String> {
         let (name, value) = self.parameters[index];
+        if !matters(&normalized(name)) {
+            return Ok(());
+        }
         let is_name = name.len() <= 40
             && name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-.".contains(&byte));
-        if is_name && !value.is_empty() && !self.may_be_password {
+        let described = if is_name && !value.is_empty() && !self.may_be_password {
             format!("{name:?}")
         } else {
             format!("number {}", index + 1)
-        }
+        };
+        Err(format!(
+            "outboxd cannot apply its parameter {described}, which concerns security or the server; correct or remove it"
+        ))
     }
+}
+
+/// Encodes text for any part of a URL.
+pub(super) fn encode(text: &str) -> String {
+    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 /// Splits `host:port`. The port is empty if there is none, as in the IPv6 address `[::1]`.
@@ -75,31 +97,46 @@ pub(super) fn normalized(word: &str) -> String {
     word.replace(['-', '_'], "").to_ascii_lowercase()
 }
 
-/// Whether a normalized parameter only tunes another driver's pool, timeouts or type conversions.
-/// outboxd chooses these itself.
-pub(super) fn is_tuning(name: &str) -> bool {
-    const WORDS: [&str; 9] = [
-        "pool",
-        "timeout",
-        "cache",
-        "prep",
-        "keepalive",
-        "reconnect",
-        "timezone",
-        "encoding",
-        "batched",
+/// Whether a normalized parameter concerns security, or which server, database or user is meant.
+/// Ignoring such a one would be wrong. Any other only tunes the application's own driver.
+fn matters(name: &str) -> bool {
+    const WORDS: [&str; 15] = [
+        "ssl",
+        "tls",
+        "cert",
+        "crypt",
+        "truststore",
+        "keystore",
+        "pubkey",
+        "publickey",
+        "channelbinding",
+        "gssenc",
+        "require",
+        "restrictedauth",
+        "socketfactory",
+        "proxyhost",
+        "cloudsql",
     ];
-    const NAMES: [&str; 8] = [
-        "charset",
-        "connectionlimit",
-        "connmaxage",
-        "connhealthchecks",
-        "maxconnectionlifetime",
-        "maxidleconnectionlifetime",
-        "reapingfrequency",
-        "applicationname",
+    const NAMES: [&str; 16] = [
+        "ca",
+        "host",
+        "port",
+        "pghost",
+        "pgport",
+        "socket",
+        "unixsock",
+        "dnssrv",
+        "service",
+        "db",
+        "database",
+        "pgdbname",
+        "username",
+        "passwd",
+        "passfile",
+        "readdefaultfile",
     ];
-    NAMES.contains(&name) || WORDS.iter().any(|word| name.contains(word))
+    NAMES.contains(&name)
+        || (WORDS.iter().any(|word| name.contains(word)) && !name.contains("timeout"))
 }
 
 /// Builds a URL from its parts.

@@ -1,47 +1,18 @@
 //! Rewrites the PostgreSQL URLs of libpq, JDBC, SQLAlchemy, Prisma and node-postgres.
 
-use std::borrow::Cow;
-
 use super::kind::DatabaseKind;
-use super::parts::{Parts, is_tuning, join, normalized, split_port};
+use super::parts::{Parts, encode, join, normalized, split_port};
 use super::postgres_tls::{Origin, Security, VARIABLES};
-
-/// The parameters that our driver reads, except for the host, the port and those of `Security`.
-const PASSED_THROUGH: [&str; 11] = [
-    "sslcert",
-    "ssl-cert",
-    "sslkey",
-    "ssl-key",
-    "statement-cache-capacity",
-    "hostaddr",
-    "dbname",
-    "user",
-    "password",
-    "application_name",
-    "options",
-];
-
-/// The normalized names of parameters that can be dropped, because outboxd chooses or detects these
-/// settings itself. Supabase's integrations add the last two as labels.
-const IGNORED: [&str; 11] = [
-    "serverversion",
-    "fallbackapplicationname",
-    "targetsessionattrs",
-    "targetservertype",
-    "loadbalancehosts",
-    "hostrecheckseconds",
-    "pgbouncer",
-    "stringtype",
-    "uselibpqcompat",
-    "supa",
-    "workaround",
-];
+use super::tls::Tls;
 
 /// A PostgreSQL URL, rewritten for our driver.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PostgresUrl {
-    /// One URL for each host, in the order given. Never empty.
+    /// One URL for each host, in the order given, without parameters for TLS. Never empty.
     pub servers: Vec<String>,
+    pub tls: Tls,
+    /// Whether `tls` also applies to a Unix socket, where libpq never uses TLS.
+    pub has_tls_on_sockets: bool,
     /// The application's default schema, as in Prisma's `?schema=`. It does not move the outbox.
     pub schema: Option<String>,
 }
@@ -62,29 +33,34 @@ impl PostgresUrl {
             return Err("it does not begin with \"postgres://\"".into());
         }
         let parts = Parts::of(url)?;
-        let mut parsed = PostgresUrl::default();
-        let mut driver_parameters = Vec::new();
-        let mut hosts = Vec::new();
-        let mut ports = Vec::new();
         let is_in_url = |name: &str| {
             parts.parameters.iter().any(|(own, _)| normalized(own) == normalized(name))
         };
-        let defaults = Vec::from_iter(VARIABLES.iter().filter_map(|&(variable_name, name)| {
-            let value =
-                variable(variable_name).filter(|value| !value.is_empty() && !is_in_url(name))?;
-            Some((variable_name, name, value))
-        }));
+        let default = |variable_name: &str, name: &str| {
+            variable(variable_name).filter(|value| !value.is_empty() && !is_in_url(name))
+        };
         let mut security = Security::default();
-        for (variable_name, name, value) in &defaults {
-            if !security.add(name, value, Origin::Variable) {
+        for (variable_name, name) in VARIABLES {
+            if default(variable_name, name)
+                .is_some_and(|value| !security.add(name, &value, Origin::Variable))
+            {
                 return Err(format!(
                     "outboxd cannot apply the variable {variable_name}; correct or unset it"
                 ));
             }
         }
+        // The driver reads these two variables itself, but not as lists.
+        let default_list = |variable_name: &str, name: &str| {
+            let list = default(variable_name, name).filter(|_| parts.hosts.is_empty());
+            list.map(|list| split_list(&list)).unwrap_or_default()
+        };
+        let mut hosts = default_list("PGHOST", "host");
+        let mut ports = default_list("PGPORT", "port");
+        let mut schema = None;
+        let mut driver_parameters = Vec::new();
         let origin = if parts.is_jdbc { Origin::JdbcUrl } else { Origin::Url };
         for (index, &(name, value)) in parts.parameters.iter().enumerate() {
-            if security.add(name, value, origin) {
+            if security.add(name, &parts.decode(value), origin) {
                 continue;
             }
             match normalized(name).as_str() {
@@ -98,39 +74,29 @@ impl PostgresUrl {
                         "hostaddr lists several addresses; list them as hosts instead".into()
                     );
                 }
+                "hostaddr" => driver_parameters.push(format!("hostaddr={value}")),
+                name @ ("dbname" | "user" | "password") => {
+                    driver_parameters.push(format!("{name}={}", encode(&parts.decode(value))));
+                }
                 "schema" | "currentschema" | "searchpath" => {
-                    parsed.schema = split_list(value).into_iter().next()
+                    schema = split_list(value).into_iter().next()
                 }
                 // The driver also reads `options[NAME]`, whose bracket may be encoded as `%5B`.
-                _ if PASSED_THROUGH.contains(&name)
-                    || name.starts_with("options[")
-                    || name.starts_with("options%5") =>
-                {
+                _ if name.split(['[', '%']).next() == Some("options") => {
                     driver_parameters.push(format!("{name}={value}"));
                 }
-                name if is_tuning(name) || IGNORED.contains(&name) => {}
-                _ => {
-                    return Err(format!(
-                        "outboxd cannot apply its parameter {}; correct or remove it",
-                        parts.describe(index)
-                    ));
-                }
+                _ => parts.ignore(index)?,
             }
         }
         let default_file = |name: &str| {
             Some(format!("{}/.postgresql/{name}", variable("HOME")?)).filter(|path| exists(path))
         };
-        driver_parameters.extend(security.driver_parameters(default_file)?);
-        parsed.servers = server_urls(&parts, &hosts, &ports, &driver_parameters)?;
-        Ok(parsed)
-    }
-}
-
-/// Rewrites a PostgreSQL URL with one host for our driver.
-pub fn postgres_url(url: &str) -> Result<Cow<'_, str>, String> {
-    match <[String; 1]>::try_from(PostgresUrl::parse(url)?.servers) {
-        Ok([url]) => Ok(url.into()),
-        Err(_) => Err("it names several hosts; name only the primary".into()),
+        Ok(PostgresUrl {
+            servers: server_urls(&parts, &hosts, &ports, &driver_parameters)?,
+            has_tls_on_sockets: security.requires_channel_binding,
+            tls: security.tls(default_file)?,
+            schema,
+        })
     }
 }
 
@@ -216,7 +182,12 @@ fn server_urls(
 
 #[cfg(test)]
 mod tests {
+    use super::super::tls::{Authority, TlsMode};
     use super::*;
+
+    fn servers(url: &str) -> Vec<String> {
+        PostgresUrl::parse(url).unwrap().servers
+    }
 
     #[test]
     fn a_user_without_a_host_moves_to_the_parameters() {
@@ -226,8 +197,17 @@ mod tests {
             ("postgres://shop@:5433", "postgres:///?user=shop&port=5433"),
             ("postgres://:5433/db", "postgres:///db?port=5433"),
         ] {
-            assert_eq!(postgres_url(url).as_deref(), Ok(rewritten));
+            assert_eq!(servers(url), [rewritten]);
         }
+    }
+
+    #[test]
+    fn a_plus_sign_in_a_password_is_a_space_only_for_jdbc() {
+        assert_eq!(servers("postgres://db/s?password=a+b"), ["postgres://db/s?password=a%2Bb"]);
+        assert_eq!(
+            servers("jdbc:postgresql://db/s?password=a+b"),
+            ["postgres://db/s?password=a%20b"]
+        );
     }
 
     #[test]
@@ -250,61 +230,75 @@ mod tests {
         for url in [
             "postgres://shop:a,b@db/shop?host=/run/pg",
             "postgres://shop@[::1]:5432/shop",
-            "postgres://shop@[::1]/shop?options=-c%20jit%3Doff&options[geqo]=off&sslmode=verify-full",
+            "postgres://shop@[::1]/shop?options=-c%20jit%3Doff&options[geqo]=off",
             "postgres:///db?host=::1",
             "postgres:///db?host=/cloudsql/project:region:5",
             "postgres://shop@%2Frun%2Fpg/db",
         ] {
-            assert_eq!(postgres_url(url).as_deref(), Ok(url));
+            assert_eq!(servers(url), [url]);
         }
     }
 
     #[test]
-    fn other_drivers_parameters_are_translated_or_dropped() {
-        for (url, query) in [
-            ("postgresql+psycopg://db/shop?connect_timeout=5&client_encoding=latin1", ""),
-            ("postgresql+asyncpg://db/shop?ssl=verify-full", "?sslmode=verify-full"),
+    fn other_drivers_tuning_is_ignored() {
+        for query in [
+            "connect_timeout=5&client_encoding=latin1&target_session_attrs=any&gsslib=gssapi",
+            "schema=public&connection_limit=5&pool_timeout=2&pgbouncer=true&socket_timeout=1",
+            "default_query_exec_mode=simple_protocol&pool_max_conns=10&binary_parameters=yes",
+            "defaultRowFetchSize=100&reWriteBatchedInserts=true&sslResponseTimeout=5",
+            "hostRecheckSeconds=5&loadBalanceHosts=true&ApplicationName=shop&tcpKeepAlive=true",
+            "advisory_locks=false&prepared_statements=false&schema_search_path=a&pool=5",
+            "disable_server_side_cursors=true&atomic_requests=true&conn_max_age=60",
+            "max=10&uselibpqcompat=true&supa=base-pooler.x&serverVersion=16&charset=utf8",
+        ] {
+            let parsed = PostgresUrl::parse(&format!("postgres://db/shop?{query}")).unwrap();
+
+            assert_eq!(parsed.servers, ["postgres://db/shop"], "{query}");
+            assert_eq!(parsed.tls, Tls::default(), "{query}");
+        }
+    }
+
+    #[test]
+    fn other_drivers_get_the_tls_that_they_ask_for() {
+        for (url, mode) in [
+            ("postgresql+asyncpg://db/shop?ssl=verify-full", TlsMode::VerifyFull),
+            ("postgresql://db/shop?sslmode=require&sslaccept=strict", TlsMode::VerifyFull),
+            ("postgresql://db/shop?rejectUnauthorized=true", TlsMode::VerifyFull),
+            ("postgres://db/shop?sslmode=require&sslrootcert=system", TlsMode::VerifyFull),
+            ("postgres://db/shop?ssl=verify-ca&ssl=true", TlsMode::VerifyFull),
+            ("postgres://db/shop?ssl=verify-ca&sslrootcert=a", TlsMode::VerifyCa),
+            ("postgres://db/shop?sslmode=require&channel_binding=require", TlsMode::VerifyFull),
+            ("postgres://db/shop?ssl=true", TlsMode::Require),
+            ("postgres://db/shop?sslmode=no-verify", TlsMode::Require),
+            ("jdbc:postgresql://db/shop?ssl=true", TlsMode::VerifyFull),
+            ("jdbc:postgresql://db/shop?ssl=true&sslmode=require", TlsMode::Require),
+            ("jdbc:postgresql://db/shop?sslmode=require&ssl=true", TlsMode::Require),
             (
-                "postgresql://db/shop?schema=public&connection_limit=5&pool_timeout=2&pgbouncer=true",
-                "",
-            ),
-            ("postgresql://db/shop?sslmode=require&sslaccept=strict", "?sslmode=verify-full"),
-            ("postgres://db/shop?sslrootcert=system&ssl=true", "?sslmode=verify-full"),
-            ("postgres://db/shop?sslmode=require&sslrootcert=system", "?sslmode=verify-full"),
-            ("postgres://db/shop?ssl=verify-ca&ssl=true", "?sslmode=verify-full"),
-            ("postgres://db/shop?sslmode=require&channel_binding=require", "?sslmode=verify-full"),
-            (
-                "postgres://db/shop?sslmode=require&sslrootcert=a",
-                "?sslrootcert=a&sslmode=verify-full",
-            ),
-            ("postgres://db/shop?ssl=true", "?sslmode=require"),
-            ("postgres://db/shop?sslmode=no-verify", "?sslmode=require"),
-            ("postgres://db/shop?sslrootcert=system", "?sslmode=verify-full"),
-            (
-                "jdbc:postgresql://db/shop?user=a&password=b&ssl=true",
-                "?user=a&password=b&sslmode=verify-full",
+                "jdbc:postgresql://db/shop?ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory",
+                TlsMode::Require,
             ),
         ] {
-            let parsed = PostgresUrl::parse(url).unwrap();
-
-            assert_eq!(parsed.servers, [format!("postgres://db/shop{query}")], "{url}");
+            assert_eq!(PostgresUrl::parse(url).unwrap().tls.mode, mode, "{url}");
         }
     }
 
     #[test]
     fn the_defaults_of_libpq_apply_unless_the_url_has_its_own() {
-        for (query, variable, file, expected) in [
-            ("ssl=true", ("PGSSLMODE", "verify-full"), "", Ok("?sslmode=verify-full")),
-            ("ssl=true", ("PGSSLMODE", "prefer"), "", Ok("?sslmode=require")),
-            ("sslmode=disable", ("PGSSLMODE", "require"), "", Ok("?sslmode=disable")),
-            ("sslmode=require", ("PGSSLROOTCERT", "a"), "", Ok("?sslmode=verify-full")),
-            ("", ("PGSSLROOTCERT", "a"), "", Ok("")),
-            ("", ("HOME", "/h"), "root.crt", Ok("")),
+        let file = |path: &str| Authority::File(path.into());
+        let public = |mode| Ok((mode, Authority::Public));
+        for (query, variable, existing, expected) in [
+            ("ssl=true", ("PGSSLMODE", "verify-full"), "", public(TlsMode::VerifyFull)),
+            ("ssl=true", ("PGSSLMODE", "prefer"), "", public(TlsMode::Require)),
+            ("sslmode=disable", ("PGSSLMODE", "require"), "", public(TlsMode::Disable)),
+            ("sslmode=require", ("PGSSLROOTCERT", "a"), "", Ok((TlsMode::VerifyCa, file("a")))),
+            ("", ("PGSSLROOTCERT", "a"), "", public(TlsMode::Prefer)),
+            ("", ("PGSSLROOTCERT", "system"), "", Ok((TlsMode::VerifyFull, Authority::System))),
+            ("", ("HOME", "/h"), "root.crt", public(TlsMode::Prefer)),
             (
                 "sslmode=require",
                 ("HOME", "/h"),
                 "root.crt",
-                Ok("?sslrootcert=/h/.postgresql/root.crt&sslmode=verify-full"),
+                Ok((TlsMode::VerifyCa, file("/h/.postgresql/root.crt"))),
             ),
             ("sslrootcert=a", ("HOME", "/h"), "root.crl", Err("root.crl")),
             ("", ("PGSSLMODE", "verify"), "", Err("PGSSLMODE")),
@@ -313,21 +307,23 @@ mod tests {
             let parsed = PostgresUrl::parse_with(
                 &format!("postgres://db/shop?{query}"),
                 |name| (name == variable.0).then(|| variable.1.into()),
-                |path| path == format!("/h/.postgresql/{file}"),
+                |path| path == format!("/h/.postgresql/{existing}"),
             );
 
-            match expected {
-                Ok(query) => {
-                    assert_eq!(parsed.unwrap().servers, [format!("postgres://db/shop{query}")])
-                }
-                Err(name) => assert!(parsed.is_err_and(|error| error.contains(name)), "{name}"),
+            match (parsed, expected) {
+                (Err(error), Err(name)) => assert!(error.contains(name), "{error}"),
+                (parsed, expected) => assert_eq!(
+                    parsed.map(|parsed| (parsed.tls.mode, parsed.tls.authority)).ok(),
+                    expected.ok(),
+                    "{query} {variable:?}"
+                ),
             }
         }
     }
 
     #[test]
     fn each_host_of_a_list_gets_a_url() {
-        for (url, servers) in [
+        for (url, expected) in [
             ("postgres://u@a:1,[::1]/s?target_session_attrs=primary", ["u@a:1/s", "u@[::1]/s"]),
             ("postgres:///s?host=a,b&port=1", ["/s?port=1&host=a", "/s?port=1&host=b"]),
             ("postgres:///s?host=a%2Cb&port=1,2", ["/s?port=1&host=a", "/s?port=2&host=b"]),
@@ -336,10 +332,7 @@ mod tests {
                 ["/s?user=u&host=a&port=1", "/s?user=u&host=b&port=2"],
             ),
         ] {
-            assert_eq!(
-                PostgresUrl::parse(url).unwrap().servers,
-                servers.map(|rest| format!("postgres://{rest}"))
-            );
+            assert_eq!(servers(url), expected.map(|rest| format!("postgres://{rest}")));
         }
     }
 
@@ -350,12 +343,12 @@ mod tests {
             ("postgres://shop:canary#1@db/shop", "%23"),
             ("postgres://shop:canary@db:port/shop", "port is not a number"),
             ("postgres:///shop?password=canary&host=a,b&port=1,2,3", "3 ports for 2 hosts"),
-            ("postgres://shop:canary@a,b/shop", "several hosts"),
             ("postgres://db/shop?sslmdoe=require", "parameter \"sslmdoe\""),
-            ("postgres://db/shop?schema=app&canary", "parameter number 2"),
+            ("postgres://db/shop?socketFactory=a", "parameter \"socketFactory\""),
+            ("postgres://db/shop?schema=app&ssl-canary", "parameter number 2"),
             ("mysql://shop:canary@db/shop", "postgres://"),
         ] {
-            let error = postgres_url(url).unwrap_err();
+            let error = PostgresUrl::parse(url).err().unwrap();
 
             assert!(error.contains(advice) && !error.contains("canary"), "{error}");
         }

@@ -1,15 +1,15 @@
-//! Decides how a connection to PostgreSQL is protected, so that it is never weaker than libpq's.
-//!
-//! Our driver always trusts the public certificate authorities too. Checking only the authority
-//! would accept anyone's certificate, so whatever asks for a check gets `verify-full`.
+//! Decides how a connection to PostgreSQL is protected: as libpq does it, and never weaker.
 
 use super::parts::normalized;
+use super::tls::{Authority, Tls, TlsMode};
 
 /// libpq's environment variables about security, and the parameters that they are defaults for.
-pub(super) const VARIABLES: [(&str, &str); 12] = [
+pub(super) const VARIABLES: [(&str, &str); 14] = [
     ("PGREQUIRESSL", "requiressl"),
     ("PGSSLMODE", "sslmode"),
     ("PGSSLROOTCERT", "sslrootcert"),
+    ("PGSSLCERT", "sslcert"),
+    ("PGSSLKEY", "sslkey"),
     ("PGSSLCERTMODE", "sslcertmode"),
     ("PGSSLCRL", "sslcrl"),
     ("PGSSLCRLDIR", "sslcrldir"),
@@ -21,26 +21,16 @@ pub(super) const VARIABLES: [(&str, &str); 12] = [
     ("PGSERVICE", "service"),
 ];
 
-/// The values of `sslmode` that we use, weakest first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Mode {
-    Disable,
-    Prefer,
-    Require,
-    VerifyFull,
-}
-
-impl Mode {
-    fn parse(normalized: &str) -> Option<Mode> {
-        Some(match normalized {
-            "disable" => Mode::Disable,
-            // With `allow`, our driver would never encrypt.
-            "allow" | "prefer" => Mode::Prefer,
-            "require" | "noverify" => Mode::Require,
-            "verifyca" | "verifyfull" => Mode::VerifyFull,
-            _ => return None,
-        })
-    }
+fn parse_mode(normalized: &str) -> Option<TlsMode> {
+    Some(match normalized {
+        "disable" => TlsMode::Disable,
+        // With `allow`, our driver would never encrypt.
+        "allow" | "prefer" => TlsMode::Prefer,
+        "require" | "noverify" => TlsMode::Require,
+        "verifyca" => TlsMode::VerifyCa,
+        "verifyfull" => TlsMode::VerifyFull,
+        _ => return None,
+    })
 }
 
 /// Where a parameter was set.
@@ -54,77 +44,93 @@ pub(super) enum Origin {
 
 /// What the parameters about security ask for.
 #[derive(Default)]
-pub(super) struct Security<'a> {
+pub(super) struct Security {
     /// `sslmode`.
-    mode: Option<Mode>,
+    mode: Option<TlsMode>,
+    /// The mode of a JDBC URL without `sslmode`.
+    jdbc_mode: Option<TlsMode>,
     /// The weakest mode that the other parameters allow.
-    mode_min: Option<Mode>,
-    /// `sslrootcert`. The driver reads it from a variable by itself.
-    authority: Option<(&'a str, Origin)>,
+    mode_min: Option<TlsMode>,
+    authority: Option<(Authority, Origin)>,
+    certificate: Option<String>,
+    key: Option<String>,
+    pub requires_channel_binding: bool,
 }
 
-impl<'a> Security<'a> {
-    /// Adds a parameter. Returns false if it is unknown, or asks for something that we can't do.
-    pub fn add(&mut self, name: &str, value: &'a str, origin: Origin) -> bool {
+impl Security {
+    /// Adds a parameter with its decoded value. Returns false if it is unknown, or asks for
+    /// something that we can't do.
+    pub fn add(&mut self, name: &str, value: &str, origin: Origin) -> bool {
         let word = normalized(value);
-        let implied = match (normalized(name).as_str(), word.as_str()) {
+        let mut require = |mode| self.mode_min = self.mode_min.max(Some(mode));
+        match (normalized(name).as_str(), word.as_str()) {
             ("sslmode", word) => {
-                self.mode = Mode::parse(word);
+                self.mode = parse_mode(word);
+                // JDBC doesn't read libpq's variables.
+                if origin == Origin::JdbcUrl {
+                    self.jdbc_mode = self.mode;
+                }
                 return self.mode.is_some();
             }
-            ("ssl", "true") if origin == Origin::JdbcUrl => Mode::VerifyFull,
-            ("ssl", "true" | "1" | "noverify" | "require") | ("requiressl", "1") => Mode::Require,
-            ("ssl", "verifyca" | "verifyfull") | ("sslaccept", "strict") => Mode::VerifyFull,
-            // The driver lacks channel binding. A verified server excludes the same attacker.
-            ("sslrootcert", "system") | ("channelbinding", "require") => Mode::VerifyFull,
-            ("sslrootcert" | "sslca", _) => {
-                self.authority = Some((value, origin));
-                return true;
+            ("ssl", "true") if origin == Origin::JdbcUrl => {
+                self.jdbc_mode.get_or_insert(TlsMode::VerifyFull);
             }
+            ("sslfactory", "org.postgresql.ssl.nonvalidatingfactory") => {
+                self.jdbc_mode = Some(TlsMode::Require);
+            }
+            ("ssl", "true" | "1" | "noverify" | "require")
+            | ("requiressl", "1")
+            | ("sslnegotiation", "direct") => require(TlsMode::Require),
+            ("ssl", "verifyca") => require(TlsMode::VerifyCa),
+            ("ssl", "verifyfull")
+            | ("sslaccept", "strict")
+            | ("rejectunauthorized" | "verify", "true" | "1") => require(TlsMode::VerifyFull),
+            // The driver lacks channel binding. A verified server excludes the same attacker.
+            ("channelbinding", "require") => {
+                require(TlsMode::VerifyFull);
+                self.requires_channel_binding = true;
+            }
+            ("sslrootcert" | "sslca" | "sslcert" | "sslkey" | "sslcrl", "") => {}
+            ("sslrootcert", "system") => self.authority = Some((Authority::System, origin)),
+            ("sslrootcert" | "sslca", _) => {
+                self.authority = Some((Authority::File(value.into()), origin));
+            }
+            ("sslcert", _) => self.certificate = Some(value.into()),
+            ("sslkey", _) => self.key = Some(value.into()),
             ("ssl", "false" | "0" | "disable" | "prefer")
             | ("requiressl", "0")
             | ("sslaccept", "acceptinvalidcerts")
             | ("channelbinding" | "gssencmode", "disable" | "prefer")
             | ("sslcertmode", "allow")
-            | ("sslsni", "1")
             | ("sslminprotocolversion", "tlsv1" | "tlsv1.1" | "tlsv1.2")
-            | ("sslmaxprotocolversion", "tlsv1.3")
             | ("sslnegotiation", "postgres")
-            | ("sslcompression", _) => return true,
-            ("sslnegotiation", "direct") => Mode::Require,
+            | ("sslmaxprotocolversion" | "sslsni" | "sslcompression", _)
+            | ("sslpassword" | "gsslib", _) => {}
             _ => return false,
-        };
-        self.mode_min = self.mode_min.max(Some(implied));
+        }
         true
     }
 
-    /// Returns the parameters for our driver. `default_file` returns the path of a file in
-    /// `~/.postgresql`, if that exists.
-    pub fn driver_parameters(
-        &self,
-        default_file: impl Fn(&str) -> Option<String>,
-    ) -> Result<Vec<String>, String> {
-        let mut mode = self.mode.max(self.mode_min);
-        let requires_tls = mode >= Some(Mode::Require);
+    /// `default_file` returns the path of a file in `~/.postgresql`, if that exists.
+    pub fn tls(self, default_file: impl Fn(&str) -> Option<String>) -> Result<Tls, String> {
+        let mode = self.mode.max(self.jdbc_mode).max(self.mode_min).unwrap_or_default();
+        let is_optional = mode < TlsMode::Require;
+        // While TLS is optional, libpq continues without it if a check fails. So an authority that
+        // is only a default then protects nothing, and may be meant for another server.
         let authority = match self.authority {
-            Some((_, Origin::Variable)) => None,
-            Some((file, _)) => Some(file.to_owned()),
-            None if requires_tls => default_file("root.crt"),
-            None => None,
+            Some((Authority::File(_), Origin::Variable)) | None if is_optional => Authority::Public,
+            Some((authority, _)) => authority,
+            None => default_file("root.crt").map_or(Authority::Public, Authority::File),
         };
-        // As in libpq, `require` verifies the server if there is an authority. So does a URL that
-        // names one, unless it disables TLS.
-        let has_authority = authority.is_some() || (requires_tls && self.authority.is_some());
-        if has_authority && mode != Some(Mode::Disable) {
-            mode = Some(Mode::VerifyFull);
-            if let Some(file) = default_file("root.crl") {
-                return Err(format!(
-                    "outboxd cannot check the revocation list {file:?}; run it with a HOME that has none"
-                ));
-            }
+        if let (Authority::File(_), Some(file)) = (&authority, default_file("root.crl"))
+            && mode != TlsMode::Disable
+        {
+            return Err(format!(
+                "outboxd cannot check the revocation list {file:?}; run it with a HOME that has none"
+            ));
         }
-        let mode = mode.map(|mode| ["disable", "prefer", "require", "verify-full"][mode as usize]);
-        let authority = authority.map(|file| format!("sslrootcert={file}"));
-        Ok(authority.into_iter().chain(mode.map(|mode| format!("sslmode={mode}"))).collect())
+        let certificate = self.certificate.or_else(|| default_file("postgresql.crt"));
+        let key = certificate.as_ref().and(self.key.or_else(|| default_file("postgresql.key")));
+        Ok(Tls { mode, authority, certificate, key }.with_implied_checks())
     }
 }

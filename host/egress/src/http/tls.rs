@@ -35,12 +35,10 @@ pub enum RootsBase {
 impl RootsBase {
     fn store(self) -> RootCertStore {
         let mut store = RootCertStore::empty();
-        match self {
-            RootsBase::Webpki => store.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-            RootsBase::Native => {
-                store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
-        }
+        store.add_parsable_certificates(match self {
+            RootsBase::Webpki => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+            RootsBase::Native => rustls_native_certs::load_native_certs().certs,
+        });
         store
     }
 }

@@ -45,7 +45,8 @@ impl CollectorTls {
         reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
     )]
     pub(super) fn public() -> Result<CollectorTls, String> {
-        let roots = rustls::RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.into() };
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
         let config =
             ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
                 .with_safe_default_protocol_versions()

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, publish};
 use outboxd_core::DatabaseKind;
-use outboxd_store::{StoreOptions, primary_url};
+use outboxd_store::{Primary, StoreOptions, find_primary};
 use sqlx::mysql::{MySqlConnectOptions, MySqlPool, MySqlPoolOptions};
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions};
@@ -54,18 +54,17 @@ impl Database {
     /// Prepares the database: a new schema on PostgreSQL, a new table prefix on MySQL, and
     /// otherwise a new SQLite file in `folder`.
     pub(super) async fn prepare(url: Option<&str>, folder: &Path) -> anyhow::Result<Self> {
-        let kind = url.map(DatabaseKind::of).transpose().map_err(anyhow::Error::msg)?;
-        match (url, kind) {
-            (Some(url), Some(DatabaseKind::Postgres)) => {
-                Self::postgres(&try_connection(url).await?).await
+        // The user's own SQLite file is not used, because it has no schemas to keep the demo's
+        // tables apart.
+        let server = url.filter(|url| DatabaseKind::of(url) != Ok(DatabaseKind::Sqlite));
+        if let Some(url) = server {
+            match try_connection(url).await? {
+                Primary::Postgres(options) => return Self::postgres(url, options).await,
+                Primary::MySql(options) => return Self::mysql(url, options),
+                Primary::Sqlite(_) => {}
             }
-            (Some(url), Some(DatabaseKind::MySql)) => {
-                Self::mysql(&try_connection(url).await?).await
-            }
-            // The user's own SQLite file is not used, because it has no schemas to keep the demo's
-            // tables apart.
-            _ => Self::sqlite(&folder.join("shop.db")).await,
         }
+        Self::sqlite(&folder.join("shop.db")).await
     }
 
     async fn sqlite(file: &Path) -> anyhow::Result<Self> {
@@ -79,8 +78,7 @@ impl Database {
         Self::new(pool, format!("sqlite:{}", file.display()), "outbox".into())
     }
 
-    async fn postgres(url: &str) -> anyhow::Result<Self> {
-        let options = url.parse::<PgConnectOptions>().context("the database URL is wrong")?;
+    async fn postgres(url: &str, options: PgConnectOptions) -> anyhow::Result<Self> {
         // Notices are silenced, since dropping the schema in the end would print one for each
         // table.
         let options =
@@ -95,8 +93,7 @@ impl Database {
 
     /// A schema is a database in MySQL, and few users may create one. The demo's tables get a
     /// prefix instead.
-    async fn mysql(url: &str) -> anyhow::Result<Self> {
-        let options = url.parse::<MySqlConnectOptions>().context("the database URL is wrong")?;
+    fn mysql(url: &str, options: MySqlConnectOptions) -> anyhow::Result<Self> {
         let pool = MySqlPoolOptions::new().max_connections(2).connect_lazy_with(options);
         Self::new(
             Pool::MySql(pool),
@@ -266,11 +263,11 @@ impl Database {
     }
 }
 
-/// Connects once outside the pool, which would report every error as a timeout. Returns the URL in
-/// the driver's form.
-async fn try_connection(url: &str) -> anyhow::Result<String> {
+/// Connects once outside the pool, which would report every error as a timeout.
+async fn try_connection(url: &str) -> anyhow::Result<Primary> {
+    DatabaseKind::of(url).map_err(anyhow::Error::msg)?;
     let options = StoreOptions { url: url.to_owned(), ..StoreOptions::default() };
-    let found = timeout(Duration::from_secs(10), primary_url(&options))
+    let found = timeout(Duration::from_secs(10), find_primary(&options))
         .await
         .context("the database does not respond")?;
     found.map_err(|error| anyhow!("cannot connect to the database: {error}"))

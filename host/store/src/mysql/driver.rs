@@ -1,16 +1,17 @@
 //! Adapts sqlx's MySQL driver to the shared [`Connector`], which opens connections to the server in
 //! a database URL.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_core::mysql_url;
+use outboxd_core::{MySqlUrl, TlsMode};
 use sqlx::ConnectOptions;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlSslMode};
 
 use crate::connector::{Connector, Driver, Server};
+use crate::tls::Certificates;
 use crate::{OutboxError, StoreOptions};
 
 pub(crate) type MySqlConnector = Arc<Connector<MySqlConnection>>;
@@ -22,41 +23,39 @@ pub(crate) fn connector(options: &StoreOptions) -> Result<MySqlConnector, Outbox
 #[async_trait]
 impl Driver for MySqlConnection {
     fn servers(url: &str) -> Result<Vec<Server<Self>>, OutboxError> {
-        let url = mysql_url(url).map_err(OutboxError::invalid_url)?;
-        let options = MySqlConnectOptions::from_str(&url).map_err(OutboxError::invalid_url)?;
+        let MySqlUrl { server, tls, tls_name } =
+            MySqlUrl::parse(url, |name| std::env::var(name).ok())
+                .map_err(OutboxError::invalid_url)?;
+        let options = MySqlConnectOptions::from_str(&server).map_err(OutboxError::invalid_url)?;
         let uses_tcp = options.get_socket().is_none();
         let host = uses_tcp.then(|| (options.get_host().to_owned(), options.get_port()));
+        // TLS must verify this name even if `at_address` replaces the host.
+        let tls_name =
+            tls_name.unwrap_or_else(|| options.get_host().trim_matches(['[', ']']).to_owned());
+        let options = options.tls_sni_servername(&tls_name).ssl_mode(match tls.mode {
+            TlsMode::Disable => MySqlSslMode::Disabled,
+            TlsMode::Prefer => MySqlSslMode::Preferred,
+            TlsMode::Require => MySqlSslMode::Required,
+            TlsMode::VerifyCa => MySqlSslMode::VerifyCa,
+            TlsMode::VerifyFull => MySqlSslMode::VerifyIdentity,
+        });
         // The driver's log is off, since statements contain their values.
         let options = options.timezone(Some("SYSTEM".to_owned())).disable_statement_logging();
-        Ok(vec![Server { url, options, host }])
+        Ok(vec![Server { options, tls, host }])
     }
 
     fn at_address(server: &Server<Self>, address: IpAddr) -> MySqlConnectOptions {
-        let options = server.options.clone().host(&address.to_string());
-        if server.url.contains("tls-sni-servername=") {
-            return options;
-        }
-        // TLS must still verify the host name, not the address.
-        options.tls_sni_servername(server.options.get_host())
+        server.options.clone().host(&address.to_string())
     }
 
-    fn url_at(server: &Server<Self>, address: IpAddr) -> String {
-        let (authority, rest) =
-            server.url.trim_start_matches("mysql://").split_once('/').unwrap_or_default();
-        // This is `user:password@`, or empty.
-        let userinfo = &authority[..authority.rfind('@').map_or(0, |at| at + 1)];
-        let url = format!(
-            "mysql://{userinfo}{}/{rest}",
-            SocketAddr::new(address, server.options.get_port())
-        );
-        if url.contains("tls-sni-servername=") {
-            return url;
+    fn with_certificates(options: MySqlConnectOptions, pem: Certificates) -> MySqlConnectOptions {
+        let options = options.ssl_ca_from_pem(pem.authorities);
+        match pem.client {
+            Some((certificate, key)) => {
+                options.ssl_client_cert_from_pem(certificate).ssl_client_key_from_pem(key)
+            }
+            None => options,
         }
-        format!(
-            "{url}{}tls-sni-servername={}",
-            if url.contains('?') { '&' } else { '?' },
-            server.options.get_host()
-        )
     }
 
     fn socket(options: &MySqlConnectOptions) -> String {
@@ -68,20 +67,5 @@ impl Driver for MySqlConnection {
             "select 1 from dual where concat(@@read_only) in ('0', 'OFF') and not @@innodb_read_only",
         );
         Ok(!query.fetch_all(self).await?.is_empty())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_url_of_one_address_still_verifies_the_host_name() {
-        let server =
-            MySqlConnection::servers("mysql://u:p@db.example/shop").unwrap().swap_remove(0);
-
-        let url = MySqlConnection::url_at(&server, "::1".parse().unwrap());
-
-        assert_eq!(url, "mysql://u:p@[::1]:3306/shop?tls-sni-servername=db.example");
     }
 }

@@ -7,11 +7,12 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_core::PostgresUrl;
+use outboxd_core::{PostgresUrl, Tls, TlsMode};
 use sqlx::ConnectOptions;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 
 use crate::connector::{Authorize, Connector, Driver, Server};
+use crate::tls::Certificates;
 use crate::{OutboxError, PasswordSource, Pooler, StoreOptions};
 
 pub(crate) type PgConnector = Arc<Connector<PgConnection>>;
@@ -44,22 +45,17 @@ fn authorize(options: &StoreOptions) -> Option<Authorize<PgConnection>> {
     Some(Box::new(move |server| Box::pin(with_password(server, source.clone()))))
 }
 
-/// Adds the current password from `source` to the URL. The server asks for such a password in clear
-/// text, so this also requires TLS.
+/// Adds the current password from `source`. The server asks for such a password in clear text, so
+/// this also requires TLS.
 async fn with_password(
-    without_password: Server<PgConnection>,
+    server: Server<PgConnection>,
     source: Arc<dyn PasswordSource>,
 ) -> Result<Server<PgConnection>, OutboxError> {
-    let Server { url, options, .. } = without_password;
+    let options = server.options;
     let password =
         source.password(options.get_host(), options.get_port(), options.get_username()).await?;
-    // Percent-encode it for the URL.
-    let password: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let is_tls_optional =
-        matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
-    let separator = if url.contains('?') { '&' } else { '?' };
-    let tls = if is_tls_optional { "&sslmode=require" } else { "" };
-    server(format!("{url}{separator}password={password}{tls}"))
+    let mode = ssl_mode(server.tls.mode.max(TlsMode::Require));
+    Ok(Server { options: options.password(&password).ssl_mode(mode), ..server })
 }
 
 /// Returns a connector that bypasses a pooler in transaction mode, or `None` if no URL does.
@@ -83,28 +79,27 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>,
 #[async_trait]
 impl Driver for PgConnection {
     fn servers(url: &str) -> Result<Vec<Server<Self>>, OutboxError> {
-        PostgresUrl::parse_with(
+        let parsed = PostgresUrl::parse_with(
             url,
             |name| std::env::var(name).ok(),
             |path| Path::new(path).exists(),
         )
-        .map_err(OutboxError::invalid_url)?
-        .servers
-        .into_iter()
-        .map(server)
-        .collect()
+        .map_err(OutboxError::invalid_url)?;
+        parsed.servers.iter().map(|url| server(url, &parsed)).collect()
     }
 
     fn at_address(server: &Server<Self>, address: IpAddr) -> PgConnectOptions {
         server.options.clone().hostaddr(address)
     }
 
-    fn url_at(server: &Server<Self>, address: IpAddr) -> String {
-        format!(
-            "{}{}hostaddr={address}",
-            server.url,
-            if server.url.contains('?') { '&' } else { '?' }
-        )
+    fn with_certificates(options: PgConnectOptions, pem: Certificates) -> PgConnectOptions {
+        let options = options.ssl_root_cert_from_pem(pem.authorities);
+        match pem.client {
+            Some((certificate, key)) => {
+                options.ssl_client_cert_from_pem(certificate).ssl_client_key_from_pem(key)
+            }
+            None => options,
+        }
     }
 
     fn socket(options: &PgConnectOptions) -> String {
@@ -125,8 +120,8 @@ impl Driver for PgConnection {
 
 /// Parses the URL of one server, and also reads libpq's environment variables and password file.
 /// The options contain nothing that a pooler would reject in the startup message.
-fn server(url: String) -> Result<Server<PgConnection>, OutboxError> {
-    let options = PgConnectOptions::from_str(&url).map_err(OutboxError::invalid_url)?;
+fn server(url: &str, parsed: &PostgresUrl) -> Result<Server<PgConnection>, OutboxError> {
+    let options = PgConnectOptions::from_str(url).map_err(OutboxError::invalid_url)?;
     // As in libpq, `hostaddr` or else `PGHOSTADDR` overrides the host. The colons of an IPv6
     // address are percent-encoded in the URL.
     let address = url.split(['?', '&']).find_map(|parameter| parameter.strip_prefix("hostaddr="));
@@ -138,12 +133,27 @@ fn server(url: String) -> Result<Server<PgConnection>, OutboxError> {
         .unwrap_or_else(|| options.get_host().to_owned());
     let is_socket = options.get_socket().is_some() || host.starts_with('/');
     let host_and_port = (!is_socket).then(|| (host, options.get_port()));
+    let tls = match is_socket && !parsed.has_tls_on_sockets {
+        true => Tls { mode: TlsMode::Disable, ..Tls::default() },
+        false => parsed.tls.clone(),
+    };
     // The driver would log the whole text of each slow statement.
     let options = options
+        .ssl_mode(ssl_mode(tls.mode))
         .application_name(application_name())
         .extra_float_digits(None)
         .disable_statement_logging();
-    Ok(Server { url, options, host: host_and_port })
+    Ok(Server { options, tls, host: host_and_port })
+}
+
+fn ssl_mode(mode: TlsMode) -> PgSslMode {
+    match mode {
+        TlsMode::Disable => PgSslMode::Disable,
+        TlsMode::Prefer => PgSslMode::Prefer,
+        TlsMode::Require => PgSslMode::Require,
+        TlsMode::VerifyCa => PgSslMode::VerifyCa,
+        TlsMode::VerifyFull => PgSslMode::VerifyFull,
+    }
 }
 
 pub(super) fn application_name() -> &'static str {

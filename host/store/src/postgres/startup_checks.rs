@@ -184,7 +184,7 @@ fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
             Finding::warn(
                 CHECK,
                 format!(
-                    "it begins with {first_schema:?}, but outboxd ignores it: the outbox is {}.{}",
+                    "the search path begins with {first_schema:?}, but outboxd ignores it: the outbox is {}.{}",
                     options.table.schema_or_default(),
                     options.table
                 ),

@@ -180,24 +180,29 @@ pub(super) fn opener(connect: &SqliteConnectOptions) -> Opener<SqliteConnection>
     })
 }
 
-/// Parses the URL, and returns the options for a connection.
-///
-/// They turn on WAL mode, so that readers and the writer don't wait for each other. Even if commits
-/// don't wait for the disk, the WAL is synced before it is copied into the file. So a power cut may
-/// undo the latest commits, but corrupts nothing.
-pub(crate) fn connect_options(options: &StoreOptions) -> Result<SqliteConnectOptions, OutboxError> {
-    if options.url.contains(":memory:") || options.url.contains("mode=memory") {
+pub(crate) fn parse_url(url: &str) -> Result<SqliteConnectOptions, OutboxError> {
+    if url.contains(":memory:") || url.contains("mode=memory") {
         return Err(OutboxError::broken(
             "an SQLite database in memory is lost with its connection; name a file",
         ));
     }
-    let connect = SqliteConnectOptions::from_str(&options.url)
+    let connect = SqliteConnectOptions::from_str(url)
         .map_err(|error| OutboxError::broken(format!("the database URL is not valid: {error}")))?;
     if connect.get_filename().as_os_str().is_empty() {
         return Err(OutboxError::broken(
             "the database URL \"sqlite:\" names no file; write it as in sqlite:outbox.db",
         ));
     }
+    Ok(connect)
+}
+
+/// Returns the options for a connection.
+///
+/// They turn on WAL mode, so that readers and the writer don't wait for each other. Even if commits
+/// don't wait for the disk, the WAL is synced before it is copied into the file. So a power cut may
+/// undo the latest commits, but corrupts nothing.
+pub(crate) fn connect_options(options: &StoreOptions) -> Result<SqliteConnectOptions, OutboxError> {
+    let connect = parse_url(&options.url)?;
     refuse_network_share(connect.get_filename())?;
     Ok(connect
         .journal_mode(SqliteJournalMode::Wal)

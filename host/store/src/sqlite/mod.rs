@@ -17,7 +17,7 @@ mod repair;
 mod shared;
 mod wake;
 
-pub(crate) use connect::Sqlite;
+pub(crate) use connect::{Sqlite, parse_url};
 pub(crate) use doctor::examine;
 pub(crate) use migrate::{check_version, index_keys, migrate, print, print_final_check};
 pub(crate) use open::open_error;

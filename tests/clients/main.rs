@@ -1,6 +1,7 @@
 //! The docs' code for producers and receivers, run with real drivers and libraries of other
 //! languages.
 
+mod database_urls;
 mod endpoints_tutorial;
 mod frameworks;
 mod go;

@@ -51,7 +51,7 @@ fn a_nul_is_refused_at_publish_naming_the_field(stage: Stage) {
         ("header", plain().header("x\0", "y")),
         ("header", plain().header("x", "y\0")),
     ] {
-        let refused = runtime.block_on(outboxd_client::standalone::publish(
+        let refused = runtime.block_on(outboxd_test_support::sql::publish(
             &url,
             "outbox",
             1 << 20,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use outboxd_client::{NewMessage, standalone};
+use outboxd_client::NewMessage;
 use outboxd_fakes::Unaudited as _;
 use outboxd_store::{NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret};
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
@@ -36,7 +36,8 @@ pub fn with_store<T>(stage: &Stage, work: impl AsyncFnOnce(&Store) -> T) -> T {
 
 pub fn publish_all(stage: &Stage, messages: Vec<NewMessage>) -> Vec<String> {
     let published =
-        block_on(standalone::publish(&stage.database, "outbox", u64::MAX, messages)).unwrap();
+        block_on(outboxd_test_support::sql::publish(&stage.database, "outbox", u64::MAX, messages))
+            .unwrap();
     published.iter().map(|message| message.id.to_string()).collect()
 }
 

@@ -13,7 +13,7 @@ const MEMORY_KIB_MAX: u64 = 256 << 10;
 #[tokio::main(flavor = "current_thread")]
 async fn publish(stage: &Stage, message: NewMessage) -> Result<String, PublishError> {
     let published =
-        outboxd_client::standalone::publish(&stage.database, "outbox", 1 << 20, vec![message])
+        outboxd_test_support::sql::publish(&stage.database, "outbox", 1 << 20, vec![message])
             .await?;
     Ok(published[0].id.to_string())
 }

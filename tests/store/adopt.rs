@@ -42,7 +42,7 @@ async fn adopted(column: &str) -> (TestStore, StoreOptions, Store) {
         notify: Notify::PollOnly,
         ..store.options.clone()
     };
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 10 });
     let by_hand = Store::connect(&options).await.unwrap();
     (store, options, by_hand)
 }
@@ -206,7 +206,7 @@ async fn the_client_publishes_into_json_and_text_columns() {
         let (_by_hand, options, store) = adopted(column).await;
         let text = r#"{"a": 1, "b": 2}"#;
         let message = NewMessage::from_json("t", text);
-        outboxd_client::standalone::publish(&options.url, "shop.by_hand", 100, vec![message])
+        outboxd_test_support::sql::publish(&options.url, "shop.by_hand", 100, vec![message])
             .await
             .unwrap();
 
@@ -379,9 +379,9 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
         ..store.options.clone()
     };
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 10 });
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 10, to: 10 });
     grelmicro(&tool, &database, "create").await;
     let after = r#"[{"topic": "t", "payload": {"n": 3}}, {"topic": "other", "payload": {}, "dedup_key": "d"},
         {"topic": "t", "payload": {"n": 4}, "delay": 3600}]"#;

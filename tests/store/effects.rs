@@ -141,7 +141,10 @@ async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
         (Some("007"), PAYLOAD.as_bytes())
     );
     assert_eq!(message.headers, [header]);
-    assert_eq!(store.outbox.missing_insert().await.unwrap(), None);
+    assert_eq!(
+        store.admin.missing_privileges(outboxd_store::Feature::FollowUps).await.unwrap(),
+        None
+    );
 }
 
 async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {

@@ -30,12 +30,12 @@ async fn assert_round_trip(options: &StoreOptions, payload: &str) {
     let name = &options.table;
     assert_eq!(
         migrate(options).await.unwrap_or_else(|error| panic!("{name}: {error}")),
-        Migrated { from: 0, to: 9 }
+        Migrated { from: 0, to: 10 }
     );
     let store = Store::connect(options).await.unwrap();
     let message = outboxd_client::NewMessage::from_json("t", payload).dedup_key("d");
     for _ in 0..2 {
-        outboxd_client::standalone::publish(
+        outboxd_test_support::sql::publish(
             &options.url,
             &name.to_string(),
             1 << 20,

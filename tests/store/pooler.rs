@@ -183,7 +183,7 @@ async fn operator_commands_and_migrations_work_behind_the_pooler() {
         .collect();
     let mut fresh = 0;
     for migration in migrations {
-        fresh += usize::from(migration.await.unwrap() == Migrated { from: 0, to: 9 });
+        fresh += usize::from(migration.await.unwrap() == Migrated { from: 0, to: 10 });
     }
     assert_eq!(fresh, 1);
     let relay = Store::connect(&options).await.unwrap();
@@ -214,7 +214,10 @@ async fn relays_that_start_at_once_each_receive_their_own_response() {
             let options = options.clone();
             tokio::spawn(async move {
                 for _ in 0..10 {
-                    assert_eq!(check_version(&options).await.unwrap(), Migrated { from: 9, to: 9 });
+                    assert_eq!(
+                        check_version(&options).await.unwrap(),
+                        Migrated { from: 10, to: 10 }
+                    );
                 }
             })
         })

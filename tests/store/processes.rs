@@ -226,7 +226,7 @@ async fn a_terminated_migration_on_postgres_leaves_nothing_behind() {
     assert!(migrating.await.unwrap().as_ref().is_err_and(|error| error.is_unavailable()));
     lock.rollback().await.unwrap();
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 10 });
 }
 
 #[tokio::test]
@@ -278,7 +278,7 @@ async fn a_full_disk_is_reported_and_claims_resume_afterwards() {
     let options = StoreOptions { url, notify: Notify::PollOnly, ..StoreOptions::default() };
     migrate(&options).await.unwrap();
     let store = Store::connect(&options).await.unwrap();
-    outboxd_client::standalone::publish(
+    outboxd_test_support::sql::publish(
         &options.url,
         "outbox",
         1 << 20,

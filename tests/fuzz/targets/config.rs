@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use outboxd_config::{Environment, Overrides, Purpose, resolve};
-use outboxd_core::{check_mysql_url, postgres_url};
+use outboxd_core::{MySqlUrl, PostgresUrl};
 
 use crate::assert_readable;
 
@@ -24,9 +24,10 @@ pub fn try_one(text: &str) {
             purpose,
         ) {
             Ok(config) => {
-                for checked in
-                    [check_mysql_url(&config.database), postgres_url(&config.database).map(drop)]
-                {
+                for checked in [
+                    MySqlUrl::parse(&config.database, |_| None).map(drop),
+                    PostgresUrl::parse(&config.database).map(drop),
+                ] {
                     checked.unwrap_or_else(|error| assert_readable(&error));
                 }
                 let is_public = config.admin.is_some_and(|address| !address.ip().is_loopback());

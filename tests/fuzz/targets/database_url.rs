@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use outboxd_config::{Discovery, Environment, OutboxSource, Overrides, Purpose, resolve};
-use outboxd_core::{DatabaseKind, TableName, mysql_url, postgres_url};
+use outboxd_core::{DatabaseKind, MySqlUrl, PostgresUrl, TableName};
 
 use crate::assert_readable;
 
@@ -26,8 +26,8 @@ static DISCOVERY: LazyLock<Discovery> = LazyLock::new(|| {
 pub fn try_one(text: &str) {
     let rewritten = match DatabaseKind::of(text) {
         Ok(DatabaseKind::Sqlite) => Ok(text.to_owned()),
-        Ok(DatabaseKind::MySql) => mysql_url(text),
-        Ok(DatabaseKind::Postgres) => postgres_url(text).map(String::from),
+        Ok(DatabaseKind::MySql) => MySqlUrl::parse(text, |_| None).map(|url| url.server),
+        Ok(DatabaseKind::Postgres) => PostgresUrl::parse(text).map(|mut url| url.servers.remove(0)),
         Err(error) => Err(error),
     };
     match rewritten {

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use outboxd_fakes::Shortcuts as _;
 use outboxd_store::delivery::WakeCause;
-use outboxd_store::{Notify, Store, StoreOptions, Verdict, examine, migrate, primary_url};
+use outboxd_store::{
+    Notify, Primary, Store, StoreOptions, Verdict, examine, find_primary, migrate,
+};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Behavior, Proxy};
@@ -121,12 +123,12 @@ async fn postgres_hosts_in_a_list_are_skipped_if_silent_down_or_read_only() {
     };
 
     let chosen =
-        primary_url(&options(&[&silent, &down, &to_read_only, &to_primary])).await.unwrap();
+        find_primary(&options(&[&silent, &down, &to_read_only, &to_primary])).await.unwrap();
     let findings = examine(&options(&[&down, &to_read_only]), Duration::MAX).await.unwrap();
-    let no_primary = primary_url(&options(&[&down, &to_read_only])).await.unwrap_err();
-    let error = primary_url(&options(&[&down, &down])).await.unwrap_err();
+    let no_primary = find_primary(&options(&[&down, &to_read_only])).await.err().unwrap();
+    let error = find_primary(&options(&[&down, &down])).await.err().unwrap();
 
-    assert_eq!(chosen, format!("postgres://postgres@127.0.0.1:{}/postgres", to_primary.port()));
+    assert!(matches!(chosen, Primary::Postgres(server) if server.get_port() == to_primary.port()));
     assert!(
         findings[0].verdict == Verdict::Fail && findings[0].found.contains("read-only"),
         "{findings:?}"

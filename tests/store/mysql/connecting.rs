@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use outboxd_fakes::Shortcuts as _;
-use outboxd_store::{Store, StoreOptions, check_version, migrate};
+use outboxd_store::{Feature, Store, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;
 
@@ -42,10 +42,16 @@ async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
     assert_eq!(admin.oldest_snapshot().await.unwrap(), None);
     assert_eq!(failures(&relay).await, "");
     store
-        .execute(&outbox.missing_insert().await.unwrap().expect("only follow-ups need the right"))
+        .execute(
+            &admin
+                .missing_privileges(Feature::FollowUps)
+                .await
+                .unwrap()
+                .expect("only follow-ups need the right"),
+        )
         .await
         .unwrap();
-    assert_eq!(outbox.missing_insert().await.unwrap(), None);
+    assert_eq!(admin.missing_privileges(Feature::FollowUps).await.unwrap(), None);
     store
         .execute(&format!(
             "revoke insert on outbox_tallies from relay_{}@localhost",
@@ -75,7 +81,7 @@ async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
 async fn a_wrong_password_or_url_is_a_permanent_error_that_shows_no_password() {
     let url = TestMySql::shared().database().replace("root@", "root:hunter2@");
 
-    for (url, said) in [(format!("{url}&tls=custom"), "ssl-mode"), (url, "Access denied")] {
+    for (url, said) in [(format!("{url}&tls=custom"), "\"tls\""), (url, "Access denied")] {
         let error =
             check_version(&StoreOptions { url, ..StoreOptions::default() }).await.unwrap_err();
 

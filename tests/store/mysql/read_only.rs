@@ -3,7 +3,6 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use outboxd_client::{NewMessage, standalone};
 use outboxd_core::{LeaseStatus, State, Transition};
 use outboxd_fakes::Shortcuts as _;
 use outboxd_store::{
@@ -55,14 +54,8 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
         migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() })
             .await,
     );
-    let by_hand = standalone::publish(
-        &store.options.url,
-        "outbox",
-        100,
-        vec![NewMessage::from_json(TOPIC, "1")],
-    )
-    .await;
-    assert!(by_hand.unwrap_err().to_string().starts_with("the server is read-only"));
+    let by_hand = outboxd_store::find_primary(&store.options).await.map(drop);
+    assert!(by_hand.unwrap_err().to_string().contains("the server is read-only"));
     migrate(&store.options).await.expect("a relay starts, and waits");
     assert!(migrate_explicitly(&store.options).await.unwrap().1.pending.is_some());
     assert_eq!(texts(&mut observer, content).await, before);

@@ -1,6 +1,12 @@
-//! Blocking SQL on a test's database.
+//! SQL on a test's database.
 
-use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection, SqliteConnection};
+use std::time::Duration;
+
+use outboxd_client::{NewMessage, Outbox, PublishError, Published, publish_all};
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::proxy::Proxy;
@@ -20,6 +26,35 @@ pub fn execute(database: &str, sql: &str) {
     Session::open(database)
         .and_then(|mut session| session.execute(sql))
         .expect("the statements succeed");
+}
+
+/// Publishes messages in a transaction of their own. `payload_max` is in bytes.
+pub async fn publish(
+    url: &str,
+    table: &str,
+    payload_max: u64,
+    messages: Vec<NewMessage>,
+) -> Result<Vec<Published>, PublishError> {
+    let outbox = Outbox::new(table)?.payload_max(payload_max).behind_pooler();
+    macro_rules! publish_on {
+        ($options:expr, $begin:literal) => {{
+            let mut connection = $options.connect().await?;
+            let mut transaction = connection.begin_with($begin).await?;
+            let published = publish_all(&mut transaction, &outbox, &messages).await?;
+            transaction.commit().await?;
+            connection.close().await?;
+            Ok(published)
+        }};
+    }
+    match url.split(':').next() {
+        Some("sqlite") => publish_on!(
+            url.parse::<SqliteConnectOptions>()?.busy_timeout(Duration::from_secs(10)),
+            "begin immediate"
+        ),
+        Some("mysql") => publish_on!(url.parse::<MySqlConnectOptions>()?, "start transaction"),
+        // A pooler refuses this startup parameter.
+        _ => publish_on!(url.parse::<PgConnectOptions>()?.extra_float_digits(None), "begin"),
+    }
 }
 
 /// Returns the number that a query selects.

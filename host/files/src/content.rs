@@ -4,6 +4,8 @@
 //! when outboxd is upgraded.
 
 use bytes::Bytes;
+use outboxd_base::input::without_bom;
+use outboxd_base::toml_reader::plain_table;
 use sha2::{Digest, Sha256};
 
 use crate::code_section;
@@ -129,10 +131,30 @@ impl Content {
         Content { catalog, ..self }
     }
 
+    /// Lists the manifest of the plugin `name` and the imported files, and whether each is empty.
+    /// The other files are invalid if they are.
+    pub fn optional_files(&self, name: &str) -> Vec<(String, bool)> {
+        let manifest = self.manifest.iter().map(|text| (format!("{name}.toml"), has_no_keys(text)));
+        let imports = self.source_file.iter().flat_map(|_| imports::decode(&self.code));
+        manifest.chain(imports.map(|file| (file.path, file.text.trim().is_empty()))).collect()
+    }
+
+    /// Identifies the code: the component, or the source file with its imports.
+    pub fn code_digest(&self) -> [u8; 32] {
+        let imports = self.source_file.iter().flat_map(|_| imports::decode(&self.code));
+        let hasher = Sha256::new().chain_update(self.component_sha256);
+        imports.fold(hasher, |hasher, file| hasher.chain_update(file.text)).finalize().into()
+    }
+
     /// Attaches a signature.
     pub fn signed(self, signature: Option<String>) -> Content {
         Content { signature, ..self }
     }
+}
+
+/// Whether a manifest has at most comments, such as the first lines that a generator writes.
+pub fn has_no_keys(manifest: &str) -> bool {
+    plain_table(without_bom(manifest)).is_some_and(|table| table.is_empty())
 }
 
 #[cfg(test)]

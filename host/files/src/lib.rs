@@ -28,7 +28,7 @@ mod trust;
 
 pub use catalog::read_catalog;
 pub use code_section::with_code;
-pub use content::Content;
+pub use content::{Content, has_no_keys};
 pub use embedded::builtin;
 pub use embedded::engine::ENGINE;
 pub use executable::Executable;

@@ -21,6 +21,8 @@ mod bundle;
 mod cache;
 mod candidates;
 mod compile;
+mod declaration;
+mod declared;
 pub mod fuzzing;
 #[cfg(test)]
 #[path = "../../../tests/sandbox/guest.rs"]
@@ -38,7 +40,9 @@ mod reload;
 mod runtime;
 mod serving;
 mod sightings;
+mod store;
 mod test_cases;
+mod twins;
 
 use outboxd_files::manifest;
 
@@ -57,17 +61,18 @@ pub use outboxd_egress as egress;
 pub use outboxd_egress::secrets::{Secrets, webhook_signatures};
 pub use outboxd_egress::{BrokerSend, Exchange};
 pub use outboxd_files::COMPONENT_BYTES_MAX;
-pub use outboxes::{AttachedOutbox, PluginStore};
+pub use outboxes::AttachedOutbox;
 pub use plugin_host::{FolderCheck, PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};
 pub use reload::read_one;
 pub use reload::{
-    Flaw, ManifestFile, ManifestRules, MinisignKey, MissingInsert, Trust, Watch, is_plugin,
+    CheckPrivileges, Flaw, ManifestFile, ManifestRules, MinisignKey, Trust, Watch, is_plugin,
     try_watching,
 };
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
 pub use serving::OverrideGuard;
+pub use store::PluginStore;
 pub use test_cases::{TestCase, read_test_cases};
 
 /// The engine that runs the guests.

@@ -14,44 +14,19 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use async_trait::async_trait;
-use outboxd_core::MessageId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument as _, Span, debug};
 
-use crate::sightings::{Roster, SightingsSync, Subscriber};
+use crate::declared::Declared;
+use crate::sightings::{Sightings, SightingsSync, Subscriber};
+use crate::store::PluginStore;
 
 /// The longest time that a delivery attempt waits for a [`PluginStore`].
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The shortest interval between two reads of an outbox's proofs or sightings.
 pub(crate) const READ_INTERVAL_MIN: Duration = Duration::from_secs(5);
-
-/// The database operations that the plugin host needs from one outbox. Each error is one line.
-#[async_trait]
-pub trait PluginStore: Send + Sync {
-    /// Returns the proof IDs of the versions that have delivered a message.
-    async fn proofs(&self) -> Result<Vec<String>, String>;
-
-    /// Records that the version with this proof ID has delivered a message.
-    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String>;
-
-    /// Returns the database's time in milliseconds, and the records of [`crate::sightings`].
-    async fn sightings(&self) -> Result<(i64, Vec<String>), String>;
-
-    /// Inserts and deletes sightings.
-    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String>;
-
-    /// Returns whether `topic` may have unfinished messages of `key` that precede `before`.
-    async fn may_have_backlog(
-        &self,
-        topic: &str,
-        key: &str,
-        before: MessageId,
-    ) -> Result<bool, String>;
-}
 
 /// The attached outboxes, and what the plugin host has read from them.
 #[derive(Default)]
@@ -60,8 +35,8 @@ pub(crate) struct Outboxes {
     attached: Mutex<HashMap<Option<Arc<str>>, Weak<AttachedOutbox>>>,
     /// The proofs of all outboxes, since they share the plugins.
     proofs: Arc<Mutex<HashSet<String>>>,
-    /// The *roster*: the subscribers in this relay's plugin folder.
-    pub(crate) roster: watch::Sender<Arc<Roster>>,
+    /// The manifests in this relay's plugin folder.
+    pub(crate) declared: Declared,
     /// The subscribers that have a sighting in any outbox. They are combined because a topic's
     /// order is the same in all outboxes.
     pub(crate) remembered: ArcSwap<BTreeSet<Subscriber>>,
@@ -76,6 +51,8 @@ pub struct AttachedOutbox {
     /// When the proofs were last read. It is locked during a read, so callers can wait for one.
     proofs_read_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
     last_sync: Mutex<Option<Arc<SightingsSync>>>,
+    /// The subscribers that have a sighting here.
+    subscribers: Mutex<BTreeSet<Subscriber>>,
     /// Locked during [`Outboxes::sync_sightings`].
     syncing: tokio::sync::Mutex<()>,
 }
@@ -92,6 +69,7 @@ impl Outboxes {
             runtime: Handle::current(),
             proofs_read_at: Arc::default(),
             last_sync: Mutex::default(),
+            subscribers: Mutex::default(),
             syncing: Default::default(),
         });
         let mut attached = self.attached.lock();
@@ -113,27 +91,36 @@ impl Outboxes {
         age_max: Duration,
     ) -> Result<Arc<SightingsSync>, String> {
         let _one_at_a_time = outbox.syncing.lock().await;
-        let roster = self.roster.borrow().clone();
+        let roster = || self.declared.roster.borrow().clone();
         let last = outbox.last_sync.lock().clone();
-        if let Some(last) = last.clone().filter(|last| last.is_current(&roster, age_max)) {
+        if let Some(last) = last.clone().filter(|last| last.is_current(&roster(), age_max)) {
             return Ok(last);
         }
-        let synced = Arc::new(SightingsSync::run(&*outbox.store, roster, last.as_deref()).await?);
-        *outbox.last_sync.lock() = Some(synced.clone());
-        let has_changed = match last {
-            Some(last) => last.remembered != synced.remembered,
-            None => !synced.remembered.is_empty(),
-        };
-        if has_changed {
-            // Combine the subscribers of all outboxes. Holding the lock keeps a concurrent sync
-            // from overwriting this result with an older one.
-            let attached = self.attached.lock();
-            let outboxes = attached.values().filter_map(Weak::upgrade);
-            let last_syncs = outboxes.filter_map(|outbox| outbox.last_sync.lock().clone());
-            self.remembered
-                .store(Arc::new(last_syncs.flat_map(|sync| sync.remembered.clone()).collect()));
+        // The records decide which of the folder's subscribers are twins, and so change the roster.
+        let sightings = Sightings::read(&*outbox.store).await?;
+        self.remember(outbox, sightings.subscribers());
+        if self.declared.current().needs_proofs {
+            let plugins = outbox.store.proofs().await?.into_iter().map(|(plugin, _)| plugin);
+            self.declared.update(|_, records| records.delivered.extend(plugins));
         }
-        Ok(synced)
+        self.declared.log_twins();
+        let synced = SightingsSync::run(&*outbox.store, sightings, roster(), last.as_deref()).await;
+        self.remember(outbox, synced.remembered.clone());
+        Ok(outbox.last_sync.lock().insert(Arc::new(synced)).clone())
+    }
+
+    /// Notes an outbox's subscribers, and combines them with those of the others.
+    fn remember(&self, outbox: &AttachedOutbox, subscribers: BTreeSet<Subscriber>) {
+        // Holding the lock keeps a concurrent sync from overwriting this result with an older one.
+        let attached = self.attached.lock();
+        if std::mem::replace(&mut *outbox.subscribers.lock(), subscribers.clone()) == subscribers {
+            return;
+        }
+        let outboxes = attached.values().filter_map(Weak::upgrade);
+        let all =
+            BTreeSet::from_iter(outboxes.flat_map(|outbox| outbox.subscribers.lock().clone()));
+        self.remembered.store(Arc::new(all.clone()));
+        self.declared.update(|_, records| records.subscribers = all);
     }
 
     /// Returns whether any outbox has the proof. If none is known to, `outbox` is read again, since
@@ -158,7 +145,7 @@ impl Outboxes {
         let proofs = self.proofs.clone();
         outbox.runtime.spawn(async move {
             match store.proofs().await {
-                Ok(read) => proofs.lock().extend(read),
+                Ok(read) => proofs.lock().extend(read.into_iter().map(|(_, id)| id)),
                 // The delivery loop already reports an outage. A missing proof is harmless: a
                 // version without one is more readily blamed for a fault, which saves the message's
                 // attempt.

@@ -16,13 +16,14 @@ use tracing::warn;
 
 use super::cache::Cache;
 use super::manifest::Ceiling;
-use super::outboxes::{AttachedOutbox, PluginStore, READ_INTERVAL_MIN};
+use super::outboxes::{AttachedOutbox, READ_INTERVAL_MIN};
 use super::plugin_info::PluginInfo;
 use super::reload::{
-    Loader, ManifestRules, MissingInsert, Problem, ScanScope, Trust, Validator, Watch,
+    CheckPrivileges, Loader, ManifestRules, Problem, ScanScope, Trust, Validator, Watch,
 };
 use super::runtime::{Sandbox, SandboxOptions};
 use super::serving::{OverrideGuard, Registry};
+use super::store::PluginStore;
 
 /// The settings of a [`PluginHost`].
 #[derive(Clone)]
@@ -41,9 +42,10 @@ pub struct PluginOptions {
     pub default_policy: RetryPolicy,
     /// The concurrency of plugins whose manifest has none.
     pub default_concurrency: usize,
-    /// Checks, for each plugin that publishes or subscribes, that the relay's database role may
-    /// insert messages. Default: no check.
-    pub missing_insert: Option<MissingInsert>,
+    /// Default: no check.
+    pub privileges: Option<Arc<dyn CheckPrivileges>>,
+    /// An error refuses every plugin that delivers to customer endpoints.
+    pub allows_endpoints: Result<(), String>,
     pub sandbox: SandboxOptions,
 }
 
@@ -57,7 +59,8 @@ impl Default for PluginOptions {
             ceiling: Ceiling::default(),
             default_policy: RetryPolicy::default(),
             default_concurrency: 16,
-            missing_insert: None,
+            privileges: None,
+            allows_endpoints: Ok(()),
             sandbox: SandboxOptions::default(),
         }
     }
@@ -70,6 +73,8 @@ pub struct FolderCheck {
     /// What is missing, such as the component of a manifest.
     pub errors: Vec<String>,
     pub warnings: Vec<String>,
+    /// The plugins that a relay refuses only if they have never delivered.
+    pub twins: BTreeSet<String>,
 }
 
 /// The plugins of one folder.
@@ -95,7 +100,8 @@ impl PluginHost {
         let host = PluginHost::with_cache(options, cache.without_last_good())?;
         host.scan_once().await;
         let (errors, warnings) = host.loader.errors_and_warnings().await;
-        Ok(FolderCheck { plugins: host.list(), errors, warnings })
+        let twins = host.registry.outboxes.declared.current().refused.keys().cloned().collect();
+        Ok(FolderCheck { plugins: host.list(), errors, warnings, twins })
     }
 
     fn with_cache(options: PluginOptions, cache: Cache) -> Result<Arc<PluginHost>, String> {
@@ -117,8 +123,14 @@ impl PluginHost {
             default_retry: options.default_policy,
             settings: sandbox.plugin_settings.clone(),
         };
-        let validator =
-            Validator::new(sandbox, cache, options.trust, rules, options.missing_insert);
+        let validator = Validator::new(
+            sandbox,
+            cache,
+            options.trust,
+            rules,
+            options.privileges,
+            options.allows_endpoints,
+        );
         let loader = Loader::new(options.dir, registry.clone(), validator);
         Ok(Arc::new(PluginHost { loader, registry, watch: options.watch }))
     }
@@ -195,7 +207,7 @@ impl PluginHost {
         end: CancellationToken,
     ) {
         // The roster lists the folder's subscribers.
-        let mut roster = self.registry.outboxes.roster.subscribe();
+        let mut roster = self.registry.outboxes.declared.roster.subscribe();
         loop {
             roster.mark_unchanged();
             let synced = self.sync_subscribers(outbox).await;
@@ -253,7 +265,7 @@ impl PluginHost {
     /// Returns the name and the manifest of each running plugin that delivers to endpoints.
     pub fn endpoint_manifests(&self) -> Vec<(String, crate::Manifest)> {
         let set = self.registry.set.load();
-        let versions = set.plugins.iter().map(|plugin| &plugin.version);
+        let versions = self.registry.serving(&set).map(|plugin| &plugin.version);
         let versions = versions.filter(|version| version.manifest.endpoints.is_some());
         versions.map(|it| (it.name.to_string(), crate::Manifest::clone(&it.manifest))).collect()
     }
@@ -292,6 +304,17 @@ impl PluginHost {
                 Some(info) => info.error = Some(problem.error),
                 None => list.push(PluginInfo::rejected(name, problem)),
             }
+        }
+        // The reason for refusing a twin explains its other errors, such as a conflict of topics.
+        for (name, refusal) in &self.registry.outboxes.declared.current().refused {
+            let Some(error) = refusal.error(name) else { continue };
+            let earlier = list.extract_if(.., |info| info.name == *name).next();
+            let problem = Problem {
+                file: format!("{name}.toml"),
+                digest: earlier.and_then(|it| it.digest),
+                error,
+            };
+            list.push(PluginInfo::rejected(name.clone(), problem));
         }
         // A plugin is shown as loading only if it is neither running nor rejected.
         for info in &list {

@@ -15,7 +15,9 @@ use outboxd_core::{OnDead, Order, Subscription, TopicPattern};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::outboxes::PluginStore;
+use crate::declaration::{Declaration, ManifestState};
+use crate::store::PluginStore;
+use crate::twins::Resolved;
 
 /// A sighting is renewed at this age.
 const RENEW_AFTER: Duration = Duration::from_secs(20);
@@ -32,6 +34,11 @@ pub(crate) struct Subscriber {
     order: StoredOrder,
     /// The plugin's name before a rename, which relays with the older folder still use.
     pub(crate) former_name: Option<String>,
+    /// Whether it has taken the former name's place as a twin, without `renamed_from`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_twin: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fingerprint: Option<String>,
 }
 
 /// A subscriber's order as it is stored. `Block` and `Skip` are both ordered by key, and say
@@ -73,18 +80,20 @@ pub(crate) struct SightingsSync {
 }
 
 impl Subscriber {
-    pub(crate) fn new(
-        name: String,
-        subscription: &Subscription,
-        order: Order,
-        former_name: Option<String>,
-    ) -> Self {
-        let order = match order {
+    fn new(plugin: &Declaration, subscription: &Subscription) -> Self {
+        let order = match plugin.order {
             Order::ByKey { on_dead: OnDead::Block } => StoredOrder::Block,
             Order::ByKey { on_dead: OnDead::Skip } => StoredOrder::Skip,
             Order::None | Order::Limited { .. } => StoredOrder::None,
         };
-        Subscriber { name, topics: subscription.to_string(), order, former_name }
+        Subscriber {
+            name: plugin.name.clone(),
+            topics: subscription.to_string(),
+            order,
+            former_name: plugin.renamed_from.clone(),
+            is_twin: plugin.is_twin,
+            fingerprint: plugin.fingerprint.clone(),
+        }
     }
 
     /// Returns the order of this subscriber's copies of `topic`, or `None` if it gets no copies.
@@ -100,26 +109,68 @@ impl Subscriber {
     }
 }
 
+impl Roster {
+    /// `disabled` has the names with a `_NAME.toml`.
+    pub(crate) fn of(resolved: &Resolved, disabled: &BTreeSet<String>) -> Roster {
+        let Resolved { declarations, left_out, .. } = resolved;
+        let is_declared = |name: &String| declarations.iter().any(|it| it.name == *name);
+        // These have no subscriptions left, unless they have a manifest. A `_NAME.toml` beside one
+        // may only be a backup.
+        let former_names = declarations.iter().filter_map(|it| it.renamed_from.as_ref());
+        let ended = disabled.iter().chain(left_out).chain(former_names);
+        let fully_known = ended.filter(|name| !is_declared(name)).cloned().collect();
+        let mut roster = Roster { fully_known, present: BTreeSet::new() };
+        for plugin in declarations.iter().filter(|it| it.state == ManifestState::Present) {
+            roster
+                .present
+                .extend(plugin.subscriptions.iter().map(|it| Subscriber::new(plugin, it)));
+            if plugin.is_valid {
+                roster.fully_known.insert(plugin.name.clone());
+            }
+        }
+        roster
+    }
+}
+
+/// An outbox's sightings, as they were read.
+pub(crate) struct Sightings {
+    /// The database's time.
+    now_ms: i64,
+    records: Vec<String>,
+}
+
+impl Sightings {
+    pub(crate) async fn read(store: &dyn PluginStore) -> Result<Sightings, String> {
+        let (now_ms, records) = store.sightings().await?;
+        Ok(Sightings { now_ms, records })
+    }
+
+    pub(crate) fn subscribers(&self) -> BTreeSet<Subscriber> {
+        let sightings = self.records.iter().filter_map(|it| serde_json::from_str(it).ok());
+        sightings.map(|Sighting { subscriber, .. }| subscriber).collect()
+    }
+}
+
 impl SightingsSync {
     /// Returns whether this sync was made for `roster`, less than `age_max` ago.
     pub(crate) fn is_current(&self, roster: &Arc<Roster>, age_max: Duration) -> bool {
         Arc::ptr_eq(&self.roster, roster) && self.at.elapsed() < age_max
     }
 
-    /// Reads the sightings, renews those of the roster, and removes those that have ended. It fails
-    /// only if the read fails. A failed write is reported in the field `error`.
+    /// Renews the sightings of the roster, and removes those that have ended. A failure is
+    /// reported in the field `error`.
     pub(crate) async fn run(
         store: &dyn PluginStore,
+        Sightings { now_ms, records }: Sightings,
         roster: Arc<Roster>,
         last: Option<&SightingsSync>,
-    ) -> Result<SightingsSync, String> {
-        let (now_ms, records) = store.sightings().await?;
+    ) -> SightingsSync {
         // After a failed write the roster still counts as new, so that its removals are repeated.
         let is_roster_new =
             last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
         let Plan { add, remove, remembered } = plan(records, &roster, is_roster_new, now_ms);
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(SightingsSync { roster, at: Instant::now(), remembered, error })
+        SightingsSync { roster, at: Instant::now(), remembered, error }
     }
 }
 
@@ -176,6 +227,8 @@ mod tests {
             topics: "orders".into(),
             order: StoredOrder::Block,
             former_name: None,
+            is_twin: false,
+            fingerprint: None,
         };
         Roster { present: [crm].into(), fully_known: ["crm".into()].into() }
     }

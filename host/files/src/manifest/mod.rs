@@ -143,8 +143,16 @@ impl Manifest {
 
     /// Returns which messages the plugin `name` gets, including the copies under its former name.
     pub fn routing(&self, name: &str) -> outboxd_core::Routing {
+        self.routing_with_former_name(name, self.renamed_from.as_deref())
+    }
+
+    pub fn routing_with_former_name(
+        &self,
+        name: &str,
+        former: Option<&str>,
+    ) -> outboxd_core::Routing {
         let mut topics = self.topics.clone();
-        if let Some(former) = self.renamed_from.as_deref().filter(|former| *former != name) {
+        if let Some(former) = former.filter(|former| *former != name) {
             topics.extend(self.subscriptions.iter().map(|it| it.copies(former)));
             topics.extend(
                 self.endpoints

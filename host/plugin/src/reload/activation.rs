@@ -167,10 +167,12 @@ impl Loader {
 
         // A `Swap` computes the next set of plugins from a set, the names to remove and the
         // versions to add. The fallbacks go first, so that they win a conflict with a new version.
+        let declared = self.registry.outboxes.declared.current();
+        let refused = |name: &str| declared.refused.contains_key(name);
         let Swap { plugins, accepted: accepted_fallbacks, .. } =
-            Swap::new(&current, removed, fallbacks);
+            Swap::new(&current, removed, refused, fallbacks);
         let Swap { plugins, accepted, conflicts } =
-            Swap::new(&PluginSet { plugins }, &[], new_versions);
+            Swap::new(&PluginSet { plugins }, &[], refused, new_versions);
         log_changes(&current.plugins, &plugins);
         self.registry.replace_set(plugins);
         if !accepted.is_empty() || !accepted_fallbacks.is_empty() {

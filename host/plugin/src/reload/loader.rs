@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd_base::problems::{Report, Reports};
 use outboxd_files::{Found, Stamps, is_source};
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use tracing::instrument::WithSubscriber as _;
 use tracing::{info, warn};
 
+use super::changes::{Change, Changes, STILL_FOR};
 use super::problems::{Problems, SKIPPED_LINES_MAX};
 use super::scan::{KnownFiles, Scan, scan_folder};
 use super::state::{Load, Retry, State, VersionFiles};
@@ -31,6 +33,7 @@ use super::warnings::{
 };
 use crate::compile::Content;
 use crate::serving::{Registry, count_reload};
+use crate::twins;
 
 /// Keeps the set of running plugins in sync with the folder.
 ///
@@ -72,9 +75,11 @@ pub(super) struct Folder {
     pub(super) subscriptions: Subscriptions,
     /// When the code of each running plugin was first seen missing.
     code_missing_since: BTreeMap<String, Instant>,
-    /// When each plugin was first seen without one of its former files: its manifest, or a file
-    /// that took precedence over its source file.
-    file_lost_since: BTreeMap<String, Instant>,
+    changes: Changes,
+    /// Whether the last scan saw a change that doesn't count yet.
+    has_pending_changes: bool,
+    /// The fingerprint of each subscriber's files, by which its twins are recognized.
+    fingerprints: BTreeMap<String, String>,
     /// The overrides in outboxd.toml that match no plugin.
     unused_overrides: UnusedOverrides,
     /// Why the last scan couldn't read the folder.
@@ -102,6 +107,9 @@ pub(super) struct Entry {
 /// Which files a scan reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ScanScope {
+    /// The changed files, which may still be being written.
+    Watched,
+    /// The changed files, which the operator has finished.
     Changed,
     /// The configuration may have changed, so every rejection is reconsidered.
     All,
@@ -112,7 +120,7 @@ pub(crate) enum ScanScope {
 pub(crate) enum NextScan {
     /// A file changed while it was read, so this scan has missed a plugin.
     Repeat,
-    /// A file has just disappeared.
+    /// A file has just changed or disappeared.
     Soon,
     /// A change that causes no file event may matter: to an import in a subfolder, or to the cause
     /// of a rejection.
@@ -167,6 +175,7 @@ impl Loader {
             folder.read_error.iter().chain(&folder.logged_mistakes).cloned().collect();
         let mut warnings: Vec<String> =
             folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
+        warnings.extend(twins::warnings(&self.registry.outboxes.declared.current().declarations));
         let rejected = self.problems.files_by_plugin();
         let unloaded_code = unloaded_code_warnings(&self.dir, |name| {
             set.find(name).is_some() || rejected.contains_key(name)
@@ -221,12 +230,13 @@ impl Loader {
         mut scan: Scan,
         scope: ScanScope,
     ) -> NextScan {
-        self.log_findings(folder, &scan);
+        folder.unused_overrides =
+            UnusedOverrides::of(&scan, &self.validator.sandbox.plugin_settings);
+        self.hold_back_changes(folder, &mut scan, scope);
         // Update the subscribers before any plugin is activated. Otherwise a subscriber that loads
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
-        folder.unused_overrides =
-            UnusedOverrides::of(&scan, &self.validator.sandbox.plugin_settings);
+        self.log_findings(folder, &scan);
         let settings_of_valid_manifests = scan
             .manifests
             .iter()
@@ -258,18 +268,60 @@ impl Loader {
         if scan.may_be_incomplete { NextScan::Repeat } else { folder.next_scan() }
     }
 
+    /// Removes the content of the changes that don't count, as if those files were unchanged. The
+    /// next scan reads them again.
+    fn hold_back_changes(&self, folder: &mut Folder, scan: &mut Scan, scope: ScanScope) {
+        let still_for = if scope == ScanScope::Watched { STILL_FOR } else { Duration::ZERO };
+        let rules = &self.validator.rules;
+        folder.has_pending_changes = false;
+        for (name, found) in &mut scan.found {
+            let Some(content) = found.content.take() else { continue };
+            let change =
+                folder.changes.judge(name, found.stamps, &content, still_for, Instant::now());
+            // A half-written file must not make a twin look different. But a new one has to be
+            // recognized before it gets a copy.
+            if matches!(change, Change::Complete) || !folder.fingerprints.contains_key(name) {
+                // A renamed subscriber is a twin even before its overrides have followed it.
+                let manifest = scan.manifests.iter().find(|it| it.name() == name);
+                let former = manifest.and_then(|it| it.settings.as_ref()).and_then(|settings| {
+                    folder.unused_overrides.lost_by(name, settings, &rules.settings)
+                });
+                match rules.fingerprint(former.as_ref().unwrap_or(name), &content) {
+                    Some(fingerprint) => folder.fingerprints.insert(name.clone(), fingerprint),
+                    None => folder.fingerprints.remove(name),
+                };
+            }
+            match change {
+                Change::Pending => folder.has_pending_changes = true,
+                Change::Emptied(file) => {
+                    let error = format!(
+                        "{file} had content and is now empty; if you mean that, restart the relay"
+                    );
+                    let fallback = self.fallback(name);
+                    self.problems.reject(name, &found.file, &content.digest, error, fallback);
+                }
+                Change::Complete => found.content = Some(content),
+            }
+        }
+    }
+
     /// Gives the registry, which routes messages, the current subscribers.
     fn update_subscriptions(&self, folder: &mut Folder, scan: &Scan) {
-        let listing = Listing { manifests: &scan.manifests, disabled: &scan.disabled };
+        let declared = &self.registry.outboxes.declared;
+        let listing = Listing {
+            manifests: &scan.manifests,
+            disabled: &scan.disabled,
+            fingerprints: &folder.fingerprints,
+            left_out: &declared.current().left_out,
+        };
         for name in folder.subscriptions.update(&listing, Instant::now()) {
             info!(plugin = %name, "the manifest of subscriber {name} is missing, so its copies wait for it; to unsubscribe it, create _{name}.toml");
         }
-        self.registry.declarations.store(Arc::new(folder.subscriptions.declarations()));
-        // Replacing the roster starts a write to the database, so do it only if it has changed.
-        let roster = folder.subscriptions.roster();
-        if **self.registry.outboxes.roster.borrow() != roster {
-            self.registry.outboxes.roster.send_replace(Arc::new(roster));
-        }
+        let manifests = folder.subscriptions.manifests();
+        folder
+            .fingerprints
+            .retain(|name, _| manifests.declarations.iter().any(|it| it.name == *name));
+        declared.update(|folder, _| *folder = manifests);
     }
 
     /// A renamed plugin loses its overrides, and might then send to another environment's targets.
@@ -292,7 +344,8 @@ impl Loader {
         self.problems.skip(&scan.skipped);
 
         let mut mistakes = missing_file_warnings(&self.dir, scan);
-        mistakes.extend(invalid_manifest_warnings(scan));
+        let declared = self.registry.outboxes.declared.current();
+        mistakes.extend(invalid_manifest_warnings(scan, &declared.declarations));
         // The first mistake is also the folder's problem. An empty folder is reported elsewhere.
         let has_files = !scan.found.is_empty() || !scan.manifests_without_code.is_empty();
         self.folder_problem.set(if has_files { mistakes.first().cloned() } else { None });
@@ -322,16 +375,6 @@ impl Loader {
         scope: ScanScope,
     ) {
         let Found { file, stamps, content } = found;
-        if folder.plugins.get(&name).is_some_and(|before| stamps.lost_a_file(&before.stamps)) {
-            // Wait for the file to reappear. Without its manifest, the plugin would handle a
-            // different topic and have no grants.
-            let lost_since =
-                folder.file_lost_since.entry(name.clone()).or_insert_with(Instant::now);
-            if lost_since.elapsed() < GRACE_PERIOD {
-                return;
-            }
-        }
-        folder.file_lost_since.remove(&name);
         // A scan returns no content for files that are unchanged.
         let Some(content) = content else { return };
         let before = folder.plugins.remove(&name);
@@ -341,9 +384,8 @@ impl Loader {
             return;
         }
         // The earlier state means nothing if the configuration or the test cases may have changed.
-        let has_same_checks = |before: &Entry| {
-            scope == ScanScope::Changed && before.test_cases_hash == test_cases_hash
-        };
+        let has_same_checks =
+            |before: &Entry| scope != ScanScope::All && before.test_cases_hash == test_cases_hash;
         let state = match before.filter(has_same_checks).map(|before| before.state) {
             // The files were only touched, or copied again, so their load continues.
             Some(State::Loading(load)) if load.files.content == content => State::Loading(load),
@@ -409,7 +451,10 @@ impl Loader {
         } else {
             RunHistory::IsNew
         };
-        Ok(VersionFiles { name: name.into(), path: path.into(), content, manifest, history })
+        let replaces =
+            self.registry.set.load().find(name).map(|plugin| plugin.version.manifest.clone());
+        let name = name.into();
+        Ok(VersionFiles { name, path: path.into(), content, manifest, replaces, history })
     }
 
     /// Starts validating a version in the background. Its result is applied as soon as it finishes.
@@ -488,7 +533,10 @@ impl Loader {
     /// Drops the state of files that no longer exist.
     fn forget_deleted_files(&self, folder: &mut Folder, scan: &Scan) {
         folder.plugins.retain(|name, _| scan.found.contains_key(name));
-        folder.file_lost_since.retain(|name, _| scan.found.contains_key(name));
+        // A plugin that still runs may get its files back.
+        let names = scan.names();
+        let set = self.registry.set.load();
+        folder.changes.retain(|name| names.contains(name) || set.find(name).is_some());
         // A rejected plugin's problem is listed under `NAME.wasm`, whatever its file is.
         self.problems.retain(|file| {
             scan.skipped.contains_key(file)
@@ -503,7 +551,7 @@ impl Folder {
             entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live)
         };
         let has_grace_period = !self.code_missing_since.is_empty()
-            || !self.file_lost_since.is_empty()
+            || self.has_pending_changes
             || !self.subscriptions.deferred.is_empty();
         if has_grace_period {
             NextScan::Soon

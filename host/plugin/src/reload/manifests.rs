@@ -17,12 +17,14 @@ use outboxd_base::input;
 use outboxd_base::toml_reader::{nearest, plain_table};
 use outboxd_core::{OnDead, Order, RetryPolicy, Subscription, TopicPattern, one_line};
 use outboxd_egress::PluginSettings;
-use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, valid_name};
+use outboxd_files::{
+    MANIFEST_BYTES_MAX, check_name, has_code, has_no_keys, read_regular, valid_name,
+};
 use std::sync::Arc;
 use toml::{Table, Value};
 
+use crate::declaration::{Declaration, ManifestState};
 use crate::manifest::{Ceiling, Manifest};
-use crate::serving::Declaration;
 
 /// A manifest's errors are truncated to this length. Characters.
 const ERRORS_CHARS_MAX: usize = 2000;
@@ -43,6 +45,7 @@ pub struct ManifestFile {
     pub flaw: Option<Flaw>,
     /// The plugin's name, topics and subscriptions. They are guessed if the manifest is invalid.
     pub(super) declaration: Declaration,
+    pub(super) has_no_keys: bool,
     /// `None` for a broken symbolic link.
     pub(super) identity: Option<FileIdentity>,
     /// `None` if the manifest is invalid.
@@ -77,6 +80,15 @@ impl ManifestFile {
     /// The plugin's name, which starts the topics of its copies.
     pub fn name(&self) -> &str {
         &self.declaration.name
+    }
+
+    /// Whether it is named like `crm copy.toml` or `crm (1).toml`, beside `crm.toml`.
+    pub(super) fn is_file_managers_copy(&self) -> bool {
+        let name = self.path.file_stem().unwrap_or_default().to_string_lossy();
+        name.split_once(' ').is_some_and(|(original, rest)| {
+            (rest.starts_with('(') || rest.to_lowercase().contains("copy"))
+                && self.path.with_file_name(format!("{original}.toml")).exists()
+        })
     }
 }
 
@@ -127,6 +139,8 @@ impl ManifestRules {
         let settings = manifest.as_ref().ok().map(|manifest| manifest.settings.clone());
         Some(ManifestFile {
             path: path.into(),
+            // An unreadable file has no text either.
+            has_no_keys: !matches!(manifest, Err(Flaw::Invalid(_))) && has_no_keys(&text),
             flaw: manifest.err(),
             declaration,
             identity,
@@ -205,6 +219,9 @@ fn guess_declaration(name: String, text: &str) -> Declaration {
         order,
         dead_letter_topic: None,
         renamed_from: table.get("renamed_from").and_then(Value::as_str).map(Into::into),
+        is_twin: false,
+        fingerprint: None,
+        state: ManifestState::Present,
     }
 }
 

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
+use outboxd_base::input::without_bom;
 use outboxd_base::toml_reader::{ConfigError, plain_table};
+use outboxd_files::Content;
+use sha2::{Digest, Sha256};
 use toml::{Table, Value};
 
 use super::manifests::ManifestRules;
@@ -37,6 +40,35 @@ impl ManifestRules {
         };
         parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string())
             .map_err(without_lines)
+    }
+
+    /// Identifies what a subscriber sends, and where. Its limits, order and retries don't count.
+    /// The settings that the overrides of `name` replace do count, since those may be another
+    /// plugin's. Returns `None` unless it subscribes, and if its overrides aren't known.
+    pub(super) fn fingerprint(&self, name: &str, content: &Content) -> Option<String> {
+        const KEYS: [&str; 7] = [
+            "component",
+            "subscribe",
+            "subscribe_types",
+            "event_type",
+            "settings",
+            "grants",
+            "endpoints",
+        ];
+        let mut table = plain_table(without_bom(content.manifest.as_deref()?))?;
+        let own_settings = table.get("settings").map(Value::to_string).unwrap_or_default();
+        if let Some(overrides) = self.settings.overrides.get(name) {
+            merge(&mut table, plain_table(overrides)?);
+        }
+        if !table.contains_key("subscribe") || self.settings.skips_overrides(name) {
+            return None;
+        }
+        table.retain(|key, _| KEYS.contains(&key));
+        // A built-in component changes with each release of outboxd.
+        let code = if content.is_built_in { [0; 32] } else { content.code_digest() };
+        let text = format!("{own_settings}\n{table}");
+        let hash = Sha256::new().chain_update(code).chain_update(text).finalize();
+        Some(hex::encode(&hash[..8]))
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) struct VersionFiles {
     pub(super) path: PathBuf,
     pub(super) content: Content,
     pub(super) manifest: Manifest,
+    /// The manifest of the version that was running when these files were read.
+    pub(super) replaces: Option<Manifest>,
     pub(super) history: RunHistory,
 }
 

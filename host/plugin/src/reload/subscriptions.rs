@@ -9,6 +9,7 @@
 //!   the subscription ends after [`GRACE_PERIOD`].
 //! - If a manifest is just missing, the subscriber still gets copies, which wait for it.
 //! - If another manifest names it in `renamed_from`, that plugin takes its place.
+//! - A manifest that was emptied keeps its subscriptions.
 //! - An invalid manifest may be meant to subscribe to anything, so it gets a copy of every event
 //!   that has subscribers.
 //!
@@ -24,8 +25,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::manifests::{FileIdentity, Flaw, ManifestFile};
-use crate::serving::Declaration;
-use crate::sightings::Roster;
+use crate::declaration::{Declaration, ManifestState};
+use crate::twins::Manifests;
 
 /// How long a file must stay missing or shortened before the change counts. Editors and rsync
 /// delete files and recreate them.
@@ -47,6 +48,9 @@ pub(super) struct Listing<'a> {
     pub(super) manifests: &'a [ManifestFile],
     /// Each `_NAME.toml`, by `NAME`.
     pub(super) disabled: &'a BTreeMap<String, FileIdentity>,
+    pub(super) fingerprints: &'a BTreeMap<String, String>,
+    /// The plugins that were refused or replaced as twins. They don't outlast their manifests.
+    pub(super) left_out: &'a BTreeSet<String>,
 }
 
 /// A manifest that is in the folder, or was while this relay ran.
@@ -79,12 +83,14 @@ impl Subscriptions {
     /// Applies the result of one scan. Returns the subscribers that have just gone missing.
     pub(super) fn update(&mut self, listing: &Listing, now: Instant) -> Vec<String> {
         let mut before = std::mem::take(&mut self.tracked);
-        // Only subscriptions outlast their manifest, so the other manifests can be forgotten.
-        before.retain(|_, old| old.declaration.may_subscribe());
         self.deferred.clear();
         self.disabled = listing.disabled.keys().cloned().collect();
         self.add_present(listing, &before);
-        let present = self.declarations();
+        // Only subscriptions outlast their manifest, so the other manifests can be forgotten.
+        before.retain(|name, old| {
+            old.declaration.may_subscribe() && !listing.left_out.contains(name)
+        });
+        let present = self.manifests().declarations;
         let mut missing = vec![];
         for (name, old) in before {
             if self.tracked.contains_key(&name) {
@@ -98,30 +104,9 @@ impl Subscriptions {
         missing
     }
 
-    pub(super) fn declarations(&self) -> Vec<Declaration> {
-        self.tracked.values().map(|manifest| manifest.declaration.clone()).collect()
-    }
-
-    /// Returns the subscriptions to record in the database for other relays, and the names that are
-    /// *fully known*. Any other subscription that is recorded under such a name has ended.
-    pub(super) fn roster(&self) -> Roster {
-        // A disabled plugin is known to have no subscriptions.
-        let mut roster = Roster { fully_known: self.disabled.clone(), ..Roster::default() };
-        for (name, TrackedManifest { declaration, presence, .. }) in &self.tracked {
-            // A tracked manifest overrules a `_NAME.toml`, which may only be a backup.
-            roster.fully_known.remove(name);
-            if matches!(presence, Presence::Missing { .. }) {
-                continue;
-            }
-            roster.present.extend(declaration.subscribers());
-            if declaration.is_valid {
-                roster.fully_known.insert(name.clone());
-            }
-            // A former name has no subscriptions left either, unless it has a manifest again.
-            let former_name = declaration.renamed_from.clone();
-            roster.fully_known.extend(former_name.filter(|name| !self.tracked.contains_key(name)));
-        }
-        roster
+    pub(super) fn manifests(&self) -> Manifests {
+        let declarations = self.tracked.values().map(|manifest| manifest.declaration.clone());
+        Manifests { declarations: declarations.collect(), disabled: self.disabled.clone() }
     }
 
     /// Returns whether the code of the plugin `name` must not be loaded while its manifest is
@@ -137,7 +122,8 @@ impl Subscriptions {
 
     /// Starts tracking the manifests that are in the folder now.
     fn add_present(&mut self, listing: &Listing, before: &BTreeMap<String, TrackedManifest>) {
-        for ManifestFile { declaration, identity, flaw, .. } in listing.manifests {
+        for file in listing.manifests {
+            let ManifestFile { declaration, identity, flaw, has_no_keys, .. } = file;
             let name = &declaration.name;
             let is_broken_link = identity.is_none();
             // A file that looks like another program's is ignored, unless it used to subscribe.
@@ -148,11 +134,16 @@ impl Subscriptions {
             // An invalid file name is mapped to the closest valid one, such as `a b` to `a-b`. That
             // file must not replace the manifest of a real plugin `a-b`.
             let is_name_clash = !declaration.is_valid && self.tracked.contains_key(name);
-            if is_foreign || is_leftover || is_name_clash {
+            if is_foreign || is_leftover || is_name_clash || file.is_file_managers_copy() {
                 continue;
             }
+            let earlier = before.get(name).map(|old| &old.declaration).filter(|_| *has_no_keys);
             let manifest = TrackedManifest {
-                declaration: declaration.clone(),
+                declaration: Declaration {
+                    fingerprint: listing.fingerprints.get(name).cloned(),
+                    state: ManifestState::Present,
+                    ..earlier.unwrap_or(declaration).clone()
+                },
                 identity: *identity,
                 has_backup: !is_broken_link && listing.disabled.contains_key(name),
                 presence: Presence::Present,
@@ -201,7 +192,9 @@ impl Subscriptions {
             }
             _ => (now, Some(name.clone())),
         };
+        old.declaration.state = ManifestState::Missing;
         if now < since + GRACE_PERIOD {
+            old.declaration.state = ManifestState::JustMissing;
             self.deferred.insert(name.clone());
         }
         // It must get copies only of what it subscribed to. It would also get them

@@ -48,10 +48,11 @@ pub(super) struct Swap {
 impl Swap {
     /// Replaces the current plugins by their candidates, and leaves out the `removed` ones. If two
     /// plugins want the same topic, a version that has never run loses, and its plugin keeps the
-    /// version that it had.
+    /// version that it had. A `refused` twin loses to any plugin.
     pub(super) fn new(
         current: &PluginSet,
         removed: &[String],
+        refused: impl Fn(&str) -> bool,
         mut candidates: BTreeMap<String, Candidate>,
     ) -> Swap {
         let mut wanted: BTreeMap<&str, Arc<Plugin>> =
@@ -64,7 +65,10 @@ impl Swap {
         let mut conflicts = BTreeMap::new();
         // Each round takes out at least one version, so the loop ends.
         while let Some((i, j, error)) = find_conflict(&plugins) {
-            for index in choose_losers(i, j, &plugins, &candidates) {
+            let twin = [j, i].into_iter().find(|index| refused(&plugins[*index].version.name));
+            for index in
+                twin.map_or_else(|| choose_losers(i, j, &plugins, &candidates), |it| vec![it])
+            {
                 let name = plugins[index].version.name.to_string();
                 // The loser gives way to the version that it was to replace, if there is one.
                 let earlier = current

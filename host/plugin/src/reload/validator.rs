@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use futures::future::BoxFuture;
+use async_trait::async_trait;
 use outboxd_brokers::Protocol;
 use outboxd_egress::{CaptureMocks, KeyRule};
 use outboxd_files::{Trust, builtin};
@@ -28,9 +28,12 @@ use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::{Proof, Version};
 use crate::test_cases::{TestCase, load_test_cases};
 
-/// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it
-/// has the privilege.
-pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
+/// Compares what a manifest needs with the privileges of the relay's database role.
+#[async_trait]
+pub trait CheckPrivileges: Send + Sync {
+    /// `running` is the manifest that `new` would replace. The error names the missing grants.
+    async fn check(&self, new: &Manifest, running: Option<&Manifest>) -> Result<(), String>;
+}
 
 /// The most versions whose code is checked at once, counted separately for source files and
 /// components. Such a check runs the code and its test cases, in an instance from the sandbox's
@@ -45,7 +48,8 @@ pub(crate) struct Validator {
     pub(super) cache: Arc<Cache>,
     trust: Arc<Trust>,
     pub(super) rules: ManifestRules,
-    missing_insert: Option<MissingInsert>,
+    privileges: Option<Arc<dyn CheckPrivileges>>,
+    allows_endpoints: Result<(), String>,
     source_file_permits: Semaphore,
     component_permits: Semaphore,
 }
@@ -68,14 +72,16 @@ impl Validator {
         cache: Arc<Cache>,
         trust: Trust,
         rules: ManifestRules,
-        missing_insert: Option<MissingInsert>,
+        privileges: Option<Arc<dyn CheckPrivileges>>,
+        allows_endpoints: Result<(), String>,
     ) -> Validator {
         Validator {
             sandbox,
             cache,
             trust: Arc::new(trust),
             rules,
-            missing_insert,
+            privileges,
+            allows_endpoints,
             source_file_permits: Semaphore::new(CHECKS_MAX),
             component_permits: Semaphore::new(CHECKS_MAX),
         }
@@ -83,6 +89,9 @@ impl Validator {
 
     pub(super) fn manifest(&self, name: &str, content: &Content) -> Result<Manifest, String> {
         let manifest = self.rules.parse(name, content.manifest.as_deref().unwrap_or_default())?;
+        if manifest.endpoints.is_some() {
+            self.allows_endpoints.clone()?;
+        }
         manifest.with_catalog(content.catalog.as_deref())
     }
 
@@ -198,17 +207,11 @@ impl Validator {
     /// Checks the relay's privileges and its trust policy.
     async fn check_privileges_and_trust(
         &self,
-        VersionFiles { name, content, manifest, .. }: &VersionFiles,
+        VersionFiles { name, content, manifest, replaces, .. }: &VersionFiles,
     ) -> Result<(), Rejection> {
-        // Some keys of a manifest, such as `subscribe`, make the relay insert messages.
-        if let Some(key) = manifest.inserts_by()
-            && let Some(missing_insert) = &self.missing_insert
-            && let Some(statement) = missing_insert().await
-        {
-            let error = format!(
-                "{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\""
-            );
-            return Err(Rejection::Transient(error));
+        if let Some(privileges) = &self.privileges {
+            let checked = privileges.check(manifest, replaces.as_ref()).await;
+            checked.map_err(|error| Rejection::Transient(format!("{name}.toml: {error}")))?;
         }
         let trust = self.trust.clone();
         let plugin_name = name.to_string();

@@ -13,8 +13,8 @@ use outboxd_base::toml_reader::{nearest, plain_table};
 use outboxd_egress::PluginSettings;
 use outboxd_files::{imported_by, is_source, sources_beside};
 
-use super::manifests::Flaw;
 use super::scan::Scan;
+use crate::declaration::Declaration;
 
 /// The fix for a source file without a handler.
 pub(super) const EXPORT_ADVICE: &str = "write \"export function handle(message) { … }\"";
@@ -164,20 +164,20 @@ impl UnusedOverrides {
 /// Warns that invalid manifests collect copies. The relay can't tell what such a manifest is meant
 /// to subscribe to. So that it misses nothing, it gets a copy of every event that is copied for any
 /// other plugin. If no plugin subscribes to anything, there are no copies, and no warnings.
-pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = String> {
-    let has_fan_out =
-        scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
-    // Every flaw makes a manifest invalid, except `Foreign`: that file seems to belong to another
-    // program.
+pub(super) fn invalid_manifest_warnings(
+    scan: &Scan,
+    declarations: &[Declaration],
+) -> impl Iterator<Item = String> {
+    let has_fan_out = declarations.iter().any(|it| !it.subscriptions.is_empty());
     let gets_copies = scan.manifests.iter().filter(move |manifest| {
-        has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign))
+        has_fan_out && declarations.iter().any(|it| it.name == manifest.name() && !it.is_valid)
     });
     gets_copies.map(|manifest| {
         let path = absolute(&manifest.path);
         let name = &manifest.declaration.name;
         format!(
             "the manifest {path:?} is empty or invalid, so it gets a copy of every event that has subscribers, \
-             as \"{name}/TOPIC\"; fix it or remove it"
+             as \"{name}/TOPIC\"; fix it, or rename it to _{name}.toml"
         )
     })
 }

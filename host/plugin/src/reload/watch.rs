@@ -80,7 +80,7 @@ impl Loader {
             let may_have_missed_changes =
                 mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender);
             if may_have_missed_changes {
-                next = self.scan(ScanScope::Changed).await;
+                next = self.scan(ScanScope::Watched).await;
             }
             let wait = match next {
                 NextScan::Repeat | NextScan::Soon => RESCAN_DELAY,
@@ -93,7 +93,7 @@ impl Loader {
                 () = sleep_until(Instant::now() + wait) => {}
                 _ = events.recv() => debounce(&mut events).await,
             }
-            next = self.scan(ScanScope::Changed).await;
+            next = self.scan(ScanScope::Watched).await;
         }
     }
 }

@@ -26,7 +26,6 @@ pub(crate) use canary_progress::CanaryProgress;
 pub use override_guard::OverrideGuard;
 pub(crate) use proof::Proof;
 pub(crate) use registry::{Plugin, PluginSet, Registry};
-pub(crate) use subscribers::Declaration;
 pub(crate) use usage::count_reload;
 pub(crate) use version::Version;
 pub(crate) use version_handler::VersionHandler;

@@ -22,7 +22,7 @@ use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::event_types::TypeCheck;
 use super::override_guard::OverrideGuard;
 use super::renamed::{AfterEarlierCopies, other_topics};
-use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber};
+use super::subscribers::{FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber};
 use super::usage::count_reload;
 use super::version::Version;
 use super::version_handler::VersionHandler;
@@ -87,12 +87,6 @@ pub(crate) struct PluginSet {
 }
 
 impl PluginSet {
-    fn owner(&self, topic: &str) -> Option<&Arc<Plugin>> {
-        self.plugins.iter().find(|plugin| {
-            plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic))
-        })
-    }
-
     /// Returns the running versions and the canaries. A version may appear twice.
     fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
         self.plugins.iter().flat_map(|plugin| [&plugin.version, plugin.newest()])
@@ -106,8 +100,6 @@ impl PluginSet {
 /// The running plugins, and the versions that were rolled back.
 pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
-    /// What each manifest in the folder declares, whether or not its plugin has loaded.
-    pub(crate) declarations: ArcSwap<Vec<Declaration>>,
     /// Set during the first scan of the plugin folder.
     pub(crate) is_loading: AtomicBool,
     /// Held while the set is being replaced.
@@ -138,7 +130,6 @@ impl Registry {
     ) -> Self {
         Registry {
             set: ArcSwap::default(),
-            declarations: ArcSwap::default(),
             is_loading: AtomicBool::new(false),
             changing: Mutex::default(),
             rolled_back: Mutex::default(),
@@ -231,16 +222,30 @@ impl Registry {
         }
     }
 
+    /// Returns the plugins that get messages, which leaves out the refused twins.
+    pub(crate) fn serving<'a>(
+        &self,
+        set: &'a PluginSet,
+    ) -> impl Iterator<Item = &'a Arc<Plugin>> + use<'a> {
+        let declared = self.outboxes.declared.current();
+        set.plugins
+            .iter()
+            .filter(move |plugin| !declared.refused.contains_key(&*plugin.version.name))
+    }
+
     /// Returns the plugin that owns the topic, or that has taken over its copies by a rename.
     fn owner<'a>(&self, topic: &str, set: &'a PluginSet) -> Option<&'a Arc<Plugin>> {
-        if let Some(owner) = set.owner(topic) {
-            return Some(owner);
-        }
-        self.other_topics(topic).iter().find_map(|renamed| set.owner(renamed))
+        let owner = |topic: &str| {
+            self.serving(set).find(|plugin| {
+                plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic))
+            })
+        };
+        owner(topic).or_else(|| self.other_topics(topic).iter().find_map(|other| owner(other)))
     }
 
     fn other_topics(&self, topic: &str) -> BTreeSet<String> {
-        other_topics(topic, &self.declarations.load(), &self.outboxes.remembered.load())
+        let declarations = &self.outboxes.declared.current().declarations;
+        other_topics(topic, declarations, &self.outboxes.remembered.load())
     }
 
     /// Keeps each key's order across a subscriber's rename. If `old` was renamed to `new`, a copy
@@ -299,12 +304,7 @@ impl Registry {
     /// Returns the route of a topic that has subscribers.
     fn fan_out_route(&self, topic: &str, set: &PluginSet) -> Option<Route> {
         let running = set.plugins.iter().map(|plugin| plugin.version.clone()).collect();
-        let fan_out = FanOut {
-            topic: topic.into(),
-            running,
-            declarations: self.declarations.load_full(),
-            outboxes: self.outboxes.clone(),
-        };
+        let fan_out = FanOut { topic: topic.into(), running, outboxes: self.outboxes.clone() };
         let order = fan_out.order()?;
         Some(self.copying_route(Arc::new(fan_out), order))
     }
@@ -417,7 +417,7 @@ impl Plugins for Registry {
         // A test event for an endpoint goes to the first plugin that delivers to endpoints.
         if topic == TEST_TOPIC
             && let Some(route) =
-                set.plugins.iter().find_map(|plugin| self.endpoint_fan_out_route(plugin))
+                self.serving(&set).find_map(|plugin| self.endpoint_fan_out_route(plugin))
         {
             return Some(route);
         }
@@ -425,7 +425,7 @@ impl Plugins for Registry {
         // Without a route, the topic's messages wait. They must if the owner's manifest is being
         // changed to a subscription, since the other subscribers would miss what it delivers. They
         // also must if it may have lost its overrides, and so could send to the wrong target.
-        if is_becoming_subscriber(&plugin.version.name, topic, &self.declarations.load())
+        if is_becoming_subscriber(&plugin.version.name, topic, &self.outboxes)
             || self.override_guard.borrow().blocks(&plugin.version.name)
         {
             return None;
@@ -465,14 +465,13 @@ impl Plugins for Registry {
             return Vec::from_iter(owner.version.manifest.dead_letter_topic.clone());
         }
         let mut topics = BTreeSet::new();
-        for plugin in &set.plugins {
+        for plugin in self.serving(&set) {
             if plugin.subscriptions().any(|subscription| subscription.matches(topic)) {
                 topics.extend(plugin.version.manifest.dead_letter_topic.clone());
             }
         }
         // Subscribers that are not running count too.
-        let declarations = self.declarations.load();
-        for declaration in declarations.iter() {
+        for declaration in &self.outboxes.declared.current().declarations {
             if declaration.subscribes_to(topic) && set.find(&declaration.name).is_none() {
                 topics.extend(declaration.dead_letter_topic.clone());
             }
@@ -481,12 +480,14 @@ impl Plugins for Registry {
     }
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
-        self.set
-            .load()
-            .plugins
-            .iter()
-            .map(|plugin| plugin.version.manifest.routing(&plugin.version.name))
-            .collect()
+        let declarations = &self.outboxes.declared.current().declarations;
+        let routing = |plugin: &Arc<Plugin>| {
+            let Version { name, manifest, .. } = &*plugin.version;
+            let twin = declarations.iter().find(|it| it.is_twin && *it.name == **name);
+            let former = twin.map_or(&manifest.renamed_from, |twin| &twin.renamed_from);
+            manifest.routing_with_former_name(name, former.as_deref())
+        };
+        self.serving(&self.set.load()).map(routing).collect()
     }
 
     fn is_loading(&self) -> bool {
@@ -502,10 +503,7 @@ impl Plugins for Registry {
     /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote
     /// it in years.
     fn schedules(&self) -> Vec<Schedule> {
-        self.set
-            .load()
-            .plugins
-            .iter()
+        self.serving(&self.set.load())
             .flat_map(|plugin| plugin.newest().manifest.schedules.clone())
             .collect()
     }

@@ -13,7 +13,7 @@ use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, CopyTopic, Outcome, Reason};
 use tokio::runtime::Handle;
 
-use super::subscribers::Declaration;
+use crate::declaration::Declaration;
 use crate::outboxes::Outboxes;
 use crate::sightings::Subscriber;
 

@@ -18,152 +18,45 @@ use outboxd_base::plugins::{CallControl, CallResult, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
     Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason,
-    Spreading, Subscription, TopicPattern,
+    Spreading,
 };
 
 use super::version::Version;
-use crate::manifest::Manifest;
+use crate::declaration::Declaration;
 use crate::outboxes::{Outboxes, READ_INTERVAL_MIN};
 use crate::sightings::Subscriber;
+use crate::twins::Resolved;
 
 /// The plugin name that fan-out uses for concurrency and metrics. It is not a valid name for a real
 /// plugin.
 pub(super) const FAN_OUT_PLUGIN: &str = "(subscribers)";
 
-/// The topics and subscriptions that a manifest in the folder declares. Its plugin may be broken,
-/// missing or not loaded yet. It still gets copies, which wait until it runs.
-#[derive(Clone)]
-pub(crate) struct Declaration {
-    pub(crate) name: String,
-    /// If this is false, the other fields are a best guess, and the manifest may have been meant to
-    /// subscribe to anything.
-    pub(crate) is_valid: bool,
-    pub(crate) subscriptions: Vec<Subscription>,
-    /// The topics that it wants to own.
-    pub(crate) topics: Vec<TopicPattern>,
-    pub(crate) order: Order,
-    pub(crate) dead_letter_topic: Option<String>,
-    pub(crate) event_types: Option<EventTypes>,
-    /// Its previous name. It delivers that name's copies too.
-    pub(crate) renamed_from: Option<String>,
-}
-
-impl Declaration {
-    pub(crate) fn of(name: &str, manifest: &Manifest) -> Declaration {
-        let subscriptions = manifest.subscriptions.clone();
-        let topics = manifest.topics.clone();
-        Declaration {
-            name: name.into(),
-            is_valid: true,
-            subscriptions,
-            topics,
-            order: manifest.order,
-            dead_letter_topic: manifest.dead_letter_topic.clone(),
-            event_types: manifest.event_types.clone(),
-            renamed_from: manifest.renamed_from.clone().filter(|former| former != name),
-        }
-    }
-
-    /// Returns the subscriptions in the form that is stored in the database.
-    pub(crate) fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
-        self.subscriptions.iter().map(|subscription| {
-            Subscriber::new(self.name.clone(), subscription, self.order, self.renamed_from.clone())
-        })
-    }
-
-    /// Returns whether this manifest replaces `other`, a subscriber from the database, for `topic`.
-    /// That is the case if they are the same plugin, perhaps under two names, or if this plugin has
-    /// taken over the other's copies by listing `OTHER/TOPIC` in its `topics`. `other` then gets no
-    /// copy of its own.
-    fn supersedes(&self, other: &Subscriber, topic: &str) -> bool {
-        let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
-        let is_same_subscriber =
-            self.name == other.name && self.is_valid && self.subscribes_to(topic);
-        let is_renamed =
-            self.was_named(&other.name) || other.former_name.as_ref() == Some(&self.name);
-        let takes_over_copies =
-            || self.subscribes_to(topic) && self.wants_to_own(&copies.to_string());
-        is_same_subscriber || is_renamed || takes_over_copies()
-    }
-
-    /// Returns whether it has subscriptions, or is invalid and so may have been meant to have some.
-    pub(crate) fn may_subscribe(&self) -> bool {
-        !self.is_valid || !self.subscriptions.is_empty()
-    }
-
-    pub(crate) fn keeps_subscriptions_of(&self, earlier: &Declaration) -> bool {
-        earlier.subscriptions.iter().all(|subscription| self.subscriptions.contains(subscription))
-    }
-
-    pub(crate) fn add_subscriptions_of(&mut self, other: &Declaration) {
-        for subscription in &other.subscriptions {
-            if !self.subscriptions.contains(subscription) {
-                self.subscriptions.push(subscription.clone());
-            }
-        }
-    }
-
-    /// Fills in what couldn't be read from an invalid manifest, using its earlier content.
-    pub(crate) fn inherit(&mut self, earlier: &Declaration) {
-        if self.subscriptions.is_empty() {
-            self.subscriptions.clone_from(&earlier.subscriptions);
-        }
-        if self.order == Order::None {
-            self.order = earlier.order;
-        }
-        if self.renamed_from.is_none() {
-            self.renamed_from.clone_from(&earlier.renamed_from);
-        }
-    }
-
-    pub(crate) fn was_named(&self, name: &str) -> bool {
-        self.renamed_from.as_deref() == Some(name)
-    }
-
-    /// Returns whether it was renamed from `other`, or is that rename's rollback.
-    pub(crate) fn is_other_name_of(&self, other: &Declaration) -> bool {
-        self.was_named(&other.name) || other.was_named(&self.name)
-    }
-
-    /// Returns whether the manifest lists `topic` in `topics`.
-    pub(crate) fn wants_to_own(&self, topic: &str) -> bool {
-        self.topics.iter().any(|pattern| pattern.matches(topic))
-    }
-
-    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
-        self.subscriptions.iter().any(|subscription| subscription.matches(topic))
-    }
-
-    /// Returns the order of this plugin's copies of `topic`, or `None` if it gets no copies.
-    fn order_of_copies(&self, topic: &str) -> Option<Order> {
-        if self.is_valid {
-            // A plugin that wants to own a topic with subscribers is rejected, and its error says
-            // to subscribe instead. It gets copies meanwhile, so that it misses nothing.
-            return (self.wants_to_own(topic) || self.subscribes_to(topic)).then_some(self.order);
-        }
-        // An invalid manifest gets a copy of everything. An unneeded copy can be discarded, but a
-        // missing one cannot be made later. A copy that is probably unneeded imposes no order.
-        let is_probably_unneeded = !self.subscriptions.is_empty() && !self.subscribes_to(topic);
-        Some(if is_probably_unneeded { Order::None } else { self.order })
-    }
+/// Returns whether `plugin` replaces `other`, a subscriber from the database, for `topic`. That is
+/// the case if they are the same plugin, perhaps under two names, or if `plugin` has taken over the
+/// other's copies by listing `OTHER/TOPIC` in its `topics`. `other` then gets no copy of its own.
+fn supersedes(plugin: &Declaration, other: &Subscriber, topic: &str) -> bool {
+    let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
+    let is_same_subscriber =
+        plugin.name == other.name && plugin.is_valid && plugin.subscribes_to(topic);
+    let is_renamed =
+        plugin.was_named(&other.name) || other.former_name.as_ref() == Some(&plugin.name);
+    let takes_over_copies =
+        || plugin.subscribes_to(topic) && plugin.wants_to_own(&copies.to_string());
+    is_same_subscriber || is_renamed || takes_over_copies()
 }
 
 /// Returns whether the running version of `owner` must stop delivering `topic`, because its
-/// manifest is being changed to a subscription. The other subscribers would miss what it delivers.
-pub(super) fn is_becoming_subscriber(
-    owner: &str,
-    topic: &str,
-    declarations: &[Declaration],
-) -> bool {
-    let Some(declaration) = declarations.iter().find(|declaration| declaration.name == owner)
-    else {
-        return false;
-    };
-    if declaration.subscribes_to(topic) {
-        return true;
-    }
-    // An invalid manifest may have been meant to subscribe. Assume so if another one subscribes.
-    !declaration.is_valid && declarations.iter().any(|other| other.subscribes_to(topic))
+/// manifest is being changed to a subscription, and other subscribers would miss what it delivers.
+pub(super) fn is_becoming_subscriber(owner: &str, topic: &str, outboxes: &Outboxes) -> bool {
+    let declarations = &outboxes.declared.current().declarations;
+    // An invalid manifest may have been meant to subscribe.
+    let may_subscribe = |it: &Declaration| it.subscribes_to(topic) || !it.is_valid;
+    let is_declared_other = |it: &Declaration| it.name != owner && it.subscribes_to(topic);
+    let is_remembered_other =
+        |it: &Subscriber| it.name != owner && it.order_of_copies(topic).is_some();
+    declarations.iter().any(|it| it.name == owner && may_subscribe(it))
+        && (declarations.iter().any(is_declared_other)
+            || outboxes.remembered.load().iter().any(is_remembered_other))
 }
 
 /// Returns the name and the order of each subscriber that gets a copy of `topic`. A name may appear
@@ -172,7 +65,7 @@ pub(super) fn is_becoming_subscriber(
 fn recipients<'a>(
     topic: &str,
     running: &'a [Arc<Version>],
-    declarations: &'a [Declaration],
+    Resolved { declarations, left_out, .. }: &'a Resolved,
     remembered: &'a BTreeSet<Subscriber>,
 ) -> Vec<(&'a str, Order)> {
     let mut recipients = Vec::new();
@@ -193,9 +86,9 @@ fn recipients<'a>(
             recipients.push((declaration.name.as_str(), order));
         }
     }
-    for subscriber in remembered {
+    for subscriber in remembered.iter().filter(|it| !left_out.contains(&it.name)) {
         let is_superseded =
-            declarations.iter().any(|declaration| declaration.supersedes(subscriber, topic));
+            declarations.iter().any(|declaration| supersedes(declaration, subscriber, topic));
         if !is_superseded && let Some(order) = subscriber.order_of_copies(topic) {
             recipients.push((subscriber.name.as_str(), order));
         }
@@ -207,7 +100,6 @@ fn recipients<'a>(
 pub(super) struct FanOut {
     pub(super) topic: String,
     pub(super) running: Vec<Arc<Version>>,
-    pub(super) declarations: Arc<Vec<Declaration>>,
     pub(super) outboxes: Arc<Outboxes>,
 }
 
@@ -217,8 +109,8 @@ impl FanOut {
     pub(super) fn order(&self) -> Option<Order> {
         let topic = &*self.topic;
         let remembered = self.outboxes.remembered.load();
-        let recipients_of =
-            |topic| recipients(topic, &self.running, &self.declarations, &remembered);
+        let declared = self.outboxes.declared.current();
+        let recipients_of = |topic| recipients(topic, &self.running, &declared, &remembered);
         // If the topic itself holds copies for a plugin that isn't running, they wait for that
         // plugin.
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
@@ -238,11 +130,11 @@ impl FanOut {
 
     /// Returns whether both the running version of a subscriber and its manifest leave out the
     /// message's type.
-    fn is_unwanted(&self, name: &str, message: &Message) -> bool {
+    fn is_unwanted(&self, name: &str, message: &Message, declared: &Resolved) -> bool {
         let declines = |types: &Option<EventTypes>| {
             types.as_ref().is_some_and(|types| !types.wants(&self.topic, &message.headers))
         };
-        let manifest_declines = self.declarations.iter().any(|declaration| {
+        let manifest_declines = declared.declarations.iter().any(|declaration| {
             declaration.name == name && declaration.is_valid && declines(&declaration.event_types)
         });
         let mut versions = self.running.iter().filter(|version| *version.name == *name);
@@ -257,8 +149,8 @@ impl FanOut {
         remembered: &BTreeSet<Subscriber>,
     ) -> Option<Vec<FollowUp>> {
         let topic = &*self.topic;
-        let recipients_of =
-            |topic| recipients(topic, &self.running, &self.declarations, remembered);
+        let declared = self.outboxes.declared.current();
+        let recipients_of = |topic| recipients(topic, &self.running, &declared, remembered);
         let mut all = recipients_of(topic);
         // The message can itself be a copy, if its plugin is gone and a subscription matches its
         // topic. Leave out the subscribers of each topic that it descends from. They already got
@@ -274,7 +166,8 @@ impl FanOut {
         if all.is_empty() {
             return None;
         }
-        let wanting = all.iter().copied().filter(|(name, _)| !self.is_unwanted(name, message));
+        let wanting =
+            all.iter().copied().filter(|(name, _)| !self.is_unwanted(name, message, &declared));
         Some(Spreading::to(wanting, topic).copies)
     }
 }

@@ -28,11 +28,13 @@ pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()
     Ok(())
 }
 
-/// Returns the errors for which a relay would not load everything in `dir`.
+/// Returns the errors for which a relay would stop a plugin in `dir` that has delivered.
 pub async fn errors(global: &Global, dir: &Path) -> anyhow::Result<Vec<String>> {
-    let FolderCheck { plugins, mut errors, .. } = load(global, dir).await?;
-    for PluginInfo { file, error, .. } in plugins {
-        errors.extend(error.map(|error| format!("{file}: {error}")));
+    let FolderCheck { plugins, mut errors, twins, .. } = load(global, dir).await?;
+    for PluginInfo { name, file, error, .. } in plugins {
+        errors.extend(
+            error.filter(|_| !twins.contains(&name)).map(|error| format!("{file}: {error}")),
+        );
     }
     Ok(errors)
 }
@@ -42,6 +44,10 @@ async fn load(global: &Global, dir: &Path) -> anyhow::Result<FolderCheck> {
     let mut options =
         PluginOptions { dir: dir.into(), ..outboxd_daemon::plugin_options(&config, vec![]) };
     options.sandbox.pooling = Pooling::Off;
+    if !settings::path(global).exists() {
+        // The relay's configuration is not known here.
+        options.allows_endpoints = Ok(());
+    }
     // Logging is turned off, because it would repeat each finding that is returned.
     let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
     checked.map_err(WrongSettings::one)

@@ -22,10 +22,14 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         order: Order::None,
         dead_letter_topic: None,
         renamed_from: None,
+        is_twin: false,
+        fingerprint: None,
+        state: ManifestState::Present,
     };
     ManifestFile {
         path: name.into(),
         flaw: None,
+        has_no_keys: false,
         declaration,
         // The device, inode, size, and time in seconds and nanoseconds.
         identity: Some((1, inode, 0, 0, 0)),
@@ -72,10 +76,19 @@ impl Scans {
         let disabled =
             disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
         self.now += Duration::from_secs(1);
-        self.subscriptions
-            .update(&Listing { manifests: &manifests, disabled: &disabled }, self.now);
-        let subscribers =
-            self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
+        let listing = Listing {
+            manifests: &manifests,
+            disabled: &disabled,
+            fingerprints: &BTreeMap::new(),
+            left_out: &BTreeSet::new(),
+        };
+        self.subscriptions.update(&listing, self.now);
+        let subscribers = self
+            .subscriptions
+            .manifests()
+            .declarations
+            .into_iter()
+            .filter(Declaration::may_subscribe);
         Vec::from_iter(subscribers.map(|subscriber| subscriber.name)).join(" ")
     }
 }
@@ -126,7 +139,10 @@ fn a_replaced_subscription_overlaps_with_its_successor() {
     let patterns = [(); 3].map(|()| {
         scans.next(vec![file("crm", 1, &["orders.*"])]);
         Vec::from_iter(
-            scans.subscriptions.declarations()[0].subscriptions.iter().map(ToString::to_string),
+            scans.subscriptions.manifests().declarations[0]
+                .subscriptions
+                .iter()
+                .map(ToString::to_string),
         )
         .join(" ")
     });

@@ -170,10 +170,6 @@ impl DeliveryStore for ObservedStore {
         self.inner.watches()
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        self.inner.missing_insert().await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.inner.wait_for_work(at_most).await
     }

@@ -224,3 +224,48 @@ fn the_error_for_a_role_that_may_not_create_tables_says_who_has_to_migrate() {
         "{error}"
     );
 }
+
+/// `several` puts the outbox into `[outboxes]`.
+fn a_version_that_needs_another_privilege_waits_for_it(stage: Stage, several: bool) {
+    let receiver = Receiver::start();
+    let (role, url) = new_role(&stage, "relay");
+    let limit = if several { "outbox = 'shop'" } else { "" };
+    stage.configure(&format!("[limits.vendor]\nrate = '100/s'\n{limit}"));
+    if several {
+        stage.replace_setting("database = ", "outboxes.shop.database = ");
+    }
+    install_webhook(&stage, "orders", "", &receiver);
+    grant(&stage, "--relay", &role);
+    let owners_config = fs::read_to_string(stage.config()).unwrap();
+    stage.replace_setting(&stage.database, &url);
+    let relay = stage.relay();
+    stage.wait_until(&stage.publish("orders", "1"), "delivered");
+
+    for (keys, key) in [
+        ("limits.shared = 'vendor'", "limits.shared"),
+        ("subscribe = ['orders']", "subscribe"),
+        ("retry.dead_letter_topic = 'dead'", "[retry] dead_letter_topic"),
+    ] {
+        install_webhook(&stage, "orders", keys, &receiver);
+
+        relay.wait_for_log(&format!("{key} needs a privilege"));
+        stage.wait_until(&stage.publish("orders", "1"), "delivered");
+    }
+
+    fs::write(stage.config(), owners_config).unwrap();
+    grant(&stage, "--relay", &role);
+    assert!(wait_for(PATIENCE, || relay.log().matches("serves orders").count() == 2));
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_version_that_needs_another_privilege_waits_for_it_on_postgres() {
+    a_version_that_needs_another_privilege_waits_for_it(Stage::postgres(), false);
+    a_version_that_needs_another_privilege_waits_for_it(Stage::postgres(), true);
+}
+
+#[test]
+#[ignore = "needs MariaDB"]
+fn a_version_that_needs_another_privilege_waits_for_it_on_mysql() {
+    a_version_that_needs_another_privilege_waits_for_it(Stage::mysql(), false);
+}

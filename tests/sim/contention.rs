@@ -172,10 +172,6 @@ impl DeliveryStore for ObservedStore {
         self.store.watches()
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        self.store.missing_insert().await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.observed().waits.push(at_most);
         self.store.wait_for_work(at_most).await

@@ -173,10 +173,6 @@ impl DeliveryStore for Database {
         self.store.endpoints()
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        self.store.missing_insert().await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         match &self.polling {
             Polling::Shared(member) => member.wait(at_most).await,

@@ -293,10 +293,6 @@ impl DeliveryStore for FaultyStore {
         self.respond(response, saved).await
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        self.inner.missing_insert().await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         let wake = self.inner.wait_for_work(at_most).await;
         self.link.wait_until_running().await;

@@ -47,7 +47,7 @@ async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: 
             && store.admin.stats().await.unwrap().is_empty()
     );
     store.admin.stamp(None).await.unwrap();
-    let mut proofs = deploys.proofs().await.unwrap();
+    let mut proofs = Vec::from_iter(deploys.proofs().await.unwrap().into_iter().map(|(_, id)| id));
     proofs.sort();
     assert_eq!(proofs, ["a", "b", "c", "d", "e", "m"]);
 }

@@ -47,7 +47,7 @@ async fn own_server(settings: &[&str]) -> (TestPostgres, StoreOptions, Store) {
 
 async fn publish(options: &StoreOptions) {
     let message = outboxd_client::NewMessage::from_json(TOPIC, "{}");
-    outboxd_client::standalone::publish(
+    outboxd_test_support::sql::publish(
         &options.url,
         &options.table.to_string(),
         1 << 20,
@@ -325,7 +325,7 @@ async fn a_revoked_privilege_is_named_and_a_grant_fixes_it() {
     let store = Store::connect(&options).await.unwrap();
     // These privileges are enough for a relay.
     outboxd_store::check_version(&options).await.unwrap();
-    assert_eq!(migrate(&options).await.unwrap().from, 9);
+    assert_eq!(migrate(&options).await.unwrap().from, 10);
     claim(&store).await.unwrap();
 
     run("revoke update on outbox from relay").await;

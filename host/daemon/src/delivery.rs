@@ -11,13 +11,14 @@ use outboxd_brokers::Brokers;
 use outboxd_core::Jitter;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_core::machine::Constraint;
-use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions, SandboxOptions};
+use outboxd_plugin::{PluginHost, PluginOptions, SandboxOptions};
 use outboxd_relay::delivery::{Dispatcher, RelayOptions};
 use outboxd_store::Store;
 use tracing::{info, warn};
 
 use super::loading::{Loading, RequiredPlugins};
 use super::options::{budget, plugin_options_with_databases, relay_options};
+use super::privilege_check::PrivilegeCheck;
 use super::shared_limits::SharedLimits;
 use super::tasks::Tasks;
 use crate::process::proxy;
@@ -37,6 +38,7 @@ pub struct Delivery {
     /// The same dispatcher, for code that only looks up routes.
     pub handlers: Arc<dyn Plugins>,
     pub brokers: Brokers,
+    pub privileges: Arc<PrivilegeCheck>,
     /// The addresses of all outboxes' databases. Plugins are not allowed to connect to them.
     pub databases: SeenAddresses,
     #[cfg(feature = "otel")]
@@ -46,11 +48,9 @@ pub struct Delivery {
 impl Delivery {
     /// Starts loading the plugins, and keeps them from connecting to the relay's `listeners`.
     ///
-    /// `store` is set if the relay has a single outbox. A plugin is then rejected if it needs a
-    /// database privilege that is missing. With several outboxes, that check is skipped.
+    /// `store` is set if the relay has a single outbox.
     pub fn prepare(
         config: &Config,
-
         store: Option<&Store>,
         listeners: Vec<SocketAddr>,
         required: RequiredPlugins,
@@ -73,8 +73,9 @@ impl Delivery {
             threads: config.threads,
             ..options.sandbox
         };
-        let options =
-            PluginOptions { missing_insert: store.map(missing_insert), sandbox, ..options };
+        let privileges = Arc::<PrivilegeCheck>::default();
+        store.inspect(|store| privileges.add_outbox(&store.admin));
+        let options = PluginOptions { privileges: Some(privileges.clone()), sandbox, ..options };
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
@@ -106,6 +107,7 @@ impl Delivery {
             handlers: dispatcher.clone(),
             dispatcher,
             brokers,
+            privileges,
             databases,
             #[cfg(feature = "otel")]
             traces,
@@ -115,7 +117,14 @@ impl Delivery {
     /// Prepares the limits that plugins share across relays (`[limits]` in outboxd.toml). `single`
     /// is the store of a relay with a single outbox.
     pub fn shared_limits(&self, single: Option<&Store>, tasks: &Tasks) -> SharedLimits {
-        SharedLimits::new(self.dispatcher.clone(), self.databases.clone(), single, tasks)
+        let privileges = self.privileges.clone();
+        SharedLimits::new(
+            self.dispatcher.clone(),
+            self.databases.clone(),
+            privileges,
+            single,
+            tasks,
+        )
     }
 
     /// Sends the remaining spans to the collector.
@@ -172,14 +181,4 @@ fn warn_if_unsupported(supported: &str, variables: &[&str]) {
     {
         warn!("ignoring {name}={value:?}: outboxd exports traces only as {supported:?}");
     }
-}
-
-/// Returns the check for the privilege to insert messages. If the database doesn't respond, the
-/// check passes, and a missing privilege later fails the attempts that need it.
-fn missing_insert(store: &Store) -> MissingInsert {
-    let outbox = store.outbox.clone();
-    Arc::new(move || {
-        let outbox = outbox.clone();
-        Box::pin(async move { outbox.missing_insert().await.unwrap_or_default() })
-    })
 }

@@ -22,6 +22,7 @@ mod outbox;
 mod plugin_pauses;
 mod plugin_store;
 mod portal_server;
+mod privilege_check;
 pub mod process;
 mod rds;
 mod reload;

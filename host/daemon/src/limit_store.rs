@@ -40,7 +40,7 @@ impl LimitStore {
         }))
     }
 
-    async fn limits(&self) -> Result<&dyn OutboxLimits, OutboxError> {
+    pub async fn outbox(&self) -> Result<&dyn OutboxAdmin, OutboxError> {
         match self {
             LimitStore::Single(store) => Ok(&**store),
             LimitStore::Named(named) => {
@@ -69,7 +69,7 @@ impl NamedOutbox {
 #[async_trait]
 impl OutboxLimits for LimitStore {
     async fn read_limit(&self, name: &str) -> Result<StoredLimit, OutboxError> {
-        self.limits().await?.read_limit(name).await
+        self.outbox().await?.read_limit(name).await
     }
 
     async fn write_limit(
@@ -78,6 +78,6 @@ impl OutboxLimits for LimitStore {
         revision: i64,
         state: &str,
     ) -> Result<bool, OutboxError> {
-        self.limits().await?.write_limit(name, revision, state).await
+        self.outbox().await?.write_limit(name, revision, state).await
     }
 }

@@ -144,8 +144,9 @@ pub(super) fn plugin_options_with_databases(
         ceiling: config.ceiling.clone(),
         default_policy: config.retry.clone(),
         default_concurrency: config.relay.plugin_concurrency(),
-        // The check for the insert privilege needs a store, so a relay adds it later.
-        missing_insert: None,
+        // The check of privileges needs a store, so a relay adds it later.
+        privileges: None,
+        allows_endpoints: config.endpoint_keys.require_decided(),
         sandbox: SandboxOptions {
             pooling: config.pooling,
             slots: relay_options(config).concurrency.calls_max(),

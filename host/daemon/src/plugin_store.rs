@@ -26,7 +26,7 @@ impl StoreForPlugins {
 
 #[async_trait]
 impl PluginStore for StoreForPlugins {
-    async fn proofs(&self) -> Result<Vec<String>, String> {
+    async fn proofs(&self) -> Result<Vec<(String, String)>, String> {
         self.admin.proofs().await.map_err(to_text)
     }
 

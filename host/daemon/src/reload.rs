@@ -280,8 +280,13 @@ mod tests {
         let settings = config.relay;
         let dispatcher =
             Dispatcher::new(plugins.handlers(), settings, Arc::new(|| Jitter::new(0.5)));
-        let shared_limits =
-            SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
+        let shared_limits = SharedLimits::new(
+            dispatcher,
+            Default::default(),
+            Arc::default(),
+            None,
+            &Default::default(),
+        );
         (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
     }
 

@@ -12,6 +12,7 @@ use outboxd_store::Store;
 use tracing::{Instrument as _, error_span, warn};
 
 use crate::limit_store::LimitStore;
+use crate::privilege_check::PrivilegeCheck;
 use crate::tasks::Tasks;
 
 /// The outbox that stores a limit. `None` stands for a relay's single database.
@@ -21,6 +22,7 @@ pub struct SharedLimits {
     dispatcher: Arc<Dispatcher>,
     /// The addresses of the database servers, which plugins must not connect to.
     databases: SeenAddresses,
+    privileges: Arc<PrivilegeCheck>,
     tasks: Tasks,
     /// The outboxes that have the limits' rows, through which relays share each limit.
     stores: BTreeMap<OutboxName, Arc<LimitStore>>,
@@ -35,12 +37,14 @@ impl SharedLimits {
     pub fn new(
         dispatcher: Arc<Dispatcher>,
         databases: SeenAddresses,
+        privileges: Arc<PrivilegeCheck>,
         single: Option<&Store>,
         tasks: &Tasks,
     ) -> SharedLimits {
         SharedLimits {
             dispatcher,
             databases,
+            privileges,
             tasks: tasks.clone(),
             stores: BTreeMap::from_iter(
                 single.map(|store| (None, Arc::new(LimitStore::Single(store.admin.clone())))),
@@ -82,6 +86,7 @@ impl SharedLimits {
         // which this relay has not opened.
         let Some(store) = self.stores.get(&outbox_name).cloned() else { return };
         self.started.insert(name.into(), outbox_name);
+        self.privileges.add_limit(name, store.clone());
         let dispatcher = self.dispatcher.clone();
         let span = error_span!("limits", limit = name);
         let name = name.to_owned();

@@ -121,10 +121,6 @@ pub trait DeliveryStore: Send + Sync {
     /// the lease is lost.
     async fn saved(&self, held: Lease) -> Result<(LeaseStatus, Option<Checkpoint>), OutboxError>;
 
-    /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it
-    /// has the privilege.
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError>;
-
     /// Returns those of the messages that a producer has cancelled or replaced since they were
     /// claimed.
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError>;

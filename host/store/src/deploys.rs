@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use outboxd_core::{MessageId, TopicPattern};
 
-use crate::OutboxError;
+use crate::{Feature, OutboxError};
 
 /// A topic or a pattern that is paused because its plugin is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +53,13 @@ pub trait OutboxDeploys: Send + Sync {
         changes: &[PauseChange],
     ) -> Result<bool, OutboxError>;
 
-    /// Returns the IDs of the plugin versions that have a *proof*: a record that the version has
+    /// Returns the `grant` statements that this role still needs for a feature, or `None` if it
+    /// lacks nothing.
+    async fn missing_privileges(&self, feature: Feature) -> Result<Option<String>, OutboxError>;
+
+    /// Returns the plugin and the ID of each version that has a *proof*: a record that it has
     /// delivered a message.
-    async fn proofs(&self) -> Result<Vec<String>, OutboxError>;
+    async fn proofs(&self) -> Result<Vec<(String, String)>, OutboxError>;
 
     /// Records that a plugin version has delivered a message. Only the plugin's latest few versions
     /// are remembered.

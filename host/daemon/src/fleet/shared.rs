@@ -20,6 +20,7 @@ use crate::environment::{EnvironmentGuard, SiblingStamps};
 use crate::loading::Loading;
 use crate::options::outbox_options;
 use crate::outbox::OpenOutbox;
+use crate::privilege_check::PrivilegeCheck;
 use outboxd_config::{Config, MigrateMode, OutboxConfig, OutboxSource};
 
 /// How long the DNS lookups of the database servers may delay the first delivery.
@@ -32,6 +33,7 @@ pub struct Shared {
     /// Tracks the first load of the plugins.
     pub loading: Loading,
     plugins: Arc<PluginHost>,
+    privileges: Arc<PrivilegeCheck>,
     servers: Servers,
     /// The addresses of the databases, which plugins are not allowed to connect to. Every
     /// connection attempt adds to them.
@@ -49,6 +51,7 @@ impl Shared {
             metrics: Arc::default(),
             loading: delivery.loading.clone(),
             plugins: delivery.plugins.clone(),
+            privileges: delivery.privileges.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
             dispatcher: delivery.dispatcher.clone(),
@@ -113,6 +116,7 @@ impl Shared {
         self.prepare_schema(outbox).await?;
         guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());
+        self.privileges.add_outbox(&store.admin);
         Ok(OpenOutbox::new(
             Some(&outbox.name),
             store,

@@ -259,10 +259,6 @@ impl DeliveryStore for Metered {
         self.inner.endpoints()
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        self.inner.missing_insert().await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         let wake = self.inner.wait_for_work(at_most).await;
         let source = match wake {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Database, Query, Reader, query};
 use crate::text::Text;
-use crate::{OutboxDeploys, OutboxError, PauseChange, Paused, PluginPause};
+use crate::{Feature, OutboxDeploys, OutboxError, PauseChange, Paused, PluginPause};
 
 /// The prefix of a [`Proof`], which follows as JSON. The key's length and its closing brace keep
 /// relays from mistaking it for a cancellation.
@@ -138,8 +138,13 @@ impl<D: Database> OutboxDeploys for D {
         self.wake_relay_after(self.transaction(lock, queries).await)
     }
 
-    async fn proofs(&self) -> Result<Vec<String>, OutboxError> {
-        Ok(read_markers::<Proof>(self, PROOF).await?.into_iter().map(|proof| proof.id).collect())
+    async fn missing_privileges(&self, feature: Feature) -> Result<Option<String>, OutboxError> {
+        crate::privileges::missing(self, feature).await
+    }
+
+    async fn proofs(&self) -> Result<Vec<(String, String)>, OutboxError> {
+        let proofs = read_markers::<Proof>(self, PROOF).await?;
+        Ok(proofs.into_iter().map(|proof| (proof.plugin, proof.id)).collect())
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), OutboxError> {

@@ -75,10 +75,6 @@ impl DeliveryStore for MySql {
         self
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        crate::privileges::missing(self, crate::Feature::FollowUps).await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // With many outboxes, each is a member of a shared poll that checks them in one round trip.
         // An outbox that would slow that poll down for the others polls alone instead.

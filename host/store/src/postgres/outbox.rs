@@ -94,10 +94,6 @@ impl DeliveryStore for Postgres {
         self
     }
 
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        crate::privileges::missing(self, crate::Feature::FollowUps).await
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // Producers send notifications only while a relay is idle, so the listener has to know.
         if let Some(listener) = &self.listener {

@@ -87,11 +87,6 @@ impl DeliveryStore for Sqlite {
         self
     }
 
-    /// SQLite has no privileges, so the one to insert is never missing.
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        Ok(None)
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // If the process has many outboxes, this one is a member of a poll that they share.
         if let Some(member) = &self.member {

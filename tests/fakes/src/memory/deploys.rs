@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 
 use super::MemoryStore;
-use outboxd_store::{OutboxDeploys, OutboxError, PauseChange, PluginPause};
+use outboxd_store::{Feature, OutboxDeploys, OutboxError, PauseChange, PluginPause};
 
 #[derive(Default)]
 pub(super) struct Deploys {
     pauses: Vec<PluginPause>,
-    proofs: BTreeSet<String>,
+    proofs: BTreeSet<(String, String)>,
     /// Pairs of an environment and a plugin.
     loaded: BTreeSet<(String, String)>,
     sightings: BTreeSet<String>,
@@ -45,12 +45,17 @@ impl OutboxDeploys for MemoryStore {
         Ok(true)
     }
 
-    async fn proofs(&self) -> Result<Vec<String>, OutboxError> {
+    /// This store has no roles.
+    async fn missing_privileges(&self, _: Feature) -> Result<Option<String>, OutboxError> {
+        Ok(None)
+    }
+
+    async fn proofs(&self) -> Result<Vec<(String, String)>, OutboxError> {
         Ok(self.table().deploys.proofs.iter().cloned().collect())
     }
 
-    async fn add_proof(&self, _: &str, id: &str) -> Result<(), OutboxError> {
-        self.table().deploys.proofs.insert(id.into());
+    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), OutboxError> {
+        self.table().deploys.proofs.insert((plugin.into(), id.into()));
         Ok(())
     }
 

@@ -81,11 +81,6 @@ impl DeliveryStore for MemoryStore {
         self
     }
 
-    /// This store has no roles, so the privilege to insert is never missing.
-    async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
-        Ok(None)
-    }
-
     async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.signal.wait(at_most).await
     }

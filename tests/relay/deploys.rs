@@ -3,6 +3,8 @@
 
 mod gaps;
 mod seeded;
+mod tools;
+mod twins;
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +26,7 @@ crate::on_every_database! {
 fn use_defaults(stage: &Stage, more: &str) {
     let sandbox = "sandbox.private_networks = ['127.0.0.0/8']";
     let text = format!(
-        "database = {:?}\nplugins = {:?}\nadmin = '127.0.0.1:0'\n{sandbox}\n{more}",
+        "database = {:?}\nplugins = {:?}\nadmin = '127.0.0.1:0'\nendpoint_keys = []\n{sandbox}\n{more}",
         stage.database,
         stage.plugins()
     );

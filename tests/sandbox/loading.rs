@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use outboxd_core::Outcome;
-use outboxd_plugin::{PluginHost, PluginOptions};
+use outboxd_plugin::{Manifest, PluginHost, PluginOptions};
 use tempfile::TempDir;
 
 use crate::folder::{
@@ -140,14 +140,21 @@ async fn a_version_that_is_replaced_while_it_loads_never_runs() {
     assert!(responds(&relay.host, "orders", "second").await);
 }
 
+struct MayInsert(Arc<AtomicBool>);
+
+#[async_trait::async_trait]
+impl outboxd_plugin::CheckPrivileges for MayInsert {
+    async fn check(&self, new: &Manifest, _: Option<&Manifest>) -> Result<(), String> {
+        let is_allowed = new.inserts_by().is_none() || self.0.load(Relaxed);
+        is_allowed.ok_or("grant".into())
+    }
+}
+
 #[tokio::test]
 async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege_is_granted() {
     let mut fixture = Fixture::new();
     let is_granted = Arc::new(AtomicBool::new(false));
-    let privilege = is_granted.clone();
-    fixture.options.missing_insert = Some(Arc::new(move || {
-        Box::pin(std::future::ready((!privilege.load(Relaxed)).then(|| "grant".into())))
-    }));
+    fixture.options.privileges = Some(Arc::new(MayInsert(is_granted.clone())));
     fixture.put("orders", "", small("orders"));
     fixture.put("crm", "subscribe = ['users']", small("crm"));
     let kill = fixture.create("kill");

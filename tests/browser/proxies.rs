@@ -88,7 +88,7 @@ fn forms_work_behind_nginx_and_under_a_prefix_but_not_for_another_site() {
 }
 
 #[test]
-fn a_generated_token_logs_in_by_link_or_form_to_two_relays_and_through_a_tunnel_and_a_proxy() {
+fn a_generated_token_logs_in_to_two_relays_and_through_a_tunnel_and_a_proxy() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let relays = [(); 2].map(|()| stage.relay_with(&["--admin", "127.0.0.1:0"]));
@@ -97,10 +97,15 @@ fn a_generated_token_logs_in_by_link_or_form_to_two_relays_and_through_a_tunnel_
     for address in &addresses {
         browser.open(stage.outboxd(&["ui", "--admin", address]).ok().trim());
         assert_eq!(
-            browser.evaluate("location.href + document.cookie"),
-            format!("http://{address}/")
+            browser.evaluate("location.href + ' ' + document.baseURI"),
+            format!("http://{address}/ http://{address}/")
         );
     }
+    let other_port = Receiver::start();
+    other_port.answer(|_| Answer::status(200).header("content-type", "text/html"));
+    browser.open(&other_port.url("/"));
+    let sent = &other_port.received()[0];
+    assert_eq!([sent.header("cookie"), sent.header("authorization")], [None; 2]);
     for address in &addresses {
         discard_a_message(&mut browser, &stage, &format!("http://{address}/"));
     }
@@ -115,11 +120,10 @@ fn a_generated_token_logs_in_by_link_or_form_to_two_relays_and_through_a_tunnel_
         format!("http://localhost:{}/", tunnel.port()),
         format!("http://outbox.example:{}/tools/", nginx.port),
     ] {
-        browser.open(&format!("{site}plugins/any"));
-        assert!(browser.text().contains("run outboxd ui on"), "{}", browser.text());
+        // A link to a page leads to that page.
+        log_in(&mut browser, &format!("{site}messages"), token.trim());
+        assert!(browser.evaluate("location.pathname").as_str().unwrap().ends_with("/messages"));
         assert_eq!(browser.evaluate("getComputedStyle(document.body).margin"), "0px");
-        browser.evaluate(&format!("document.querySelector('input').value = {:?}", token.trim()));
-        browser.press("button");
         discard_a_message(&mut browser, &stage, &site);
     }
 }

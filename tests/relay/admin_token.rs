@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use outboxd_test_support::http::{generated_token, send};
 use outboxd_test_support::stage::{Stage, cache};
 use serde_json::Value;
@@ -32,12 +34,14 @@ fn only_health_and_metrics_respond_without_the_token() {
         stage.install_verbs("");
         let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
         let admin = relay.admin();
-        let cookie = |token: &str| format!("cookie: a=b; outboxd-{}={token}\r\n", &admin[10..]);
+        let basic = |token: &str| {
+            format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("ada:{token}")))
+        };
         let bearer = |token: &str| format!("authorization: Bearer {token}\r\n");
 
         assert!(routes().len() > 100);
         for line in routes() {
-            for headers in [String::new(), bearer(""), bearer(&line), cookie(""), cookie("wrong")] {
+            for headers in [String::new(), bearer(""), bearer("wrong"), basic(""), basic("wrong")] {
                 assert_eq!(status(&admin, &line, &headers), "401", "{line} {headers}");
             }
         }
@@ -45,14 +49,15 @@ fn only_health_and_metrics_respond_without_the_token() {
             assert_eq!(status(&admin, line, ""), "200", "{line}");
         }
         let token = stage.outboxd(&["ui", "--token", "--admin", &admin]).ok().trim().to_owned();
-        for headers in [bearer(&token), cookie(&token)] {
+        let guesses = (0..20).map(|guess| status(&admin, "GET /", &bearer(&guess.to_string())));
+        assert_eq!(Vec::from_iter(guesses)[19], "429");
+        for headers in [bearer(&token), basic(&token)] {
             assert_eq!(
                 status(&admin, "GET /api/stats", &headers),
                 "200",
                 "guesses lock nobody out"
             );
         }
-        assert_eq!(status(&admin, "GET /login?token=wrong", ""), "401");
         assert!(relay.log().contains("outboxd ui") && !relay.log().contains(&token));
     }
 }
@@ -84,5 +89,6 @@ fn a_relay_without_a_writable_cache_keeps_its_token_in_shared_memory() {
     let file = format!("/dev/shm/outboxd-admin-token-{admin}");
     let token = std::fs::read_to_string(&file).unwrap();
     std::fs::remove_file(file).unwrap();
-    assert_eq!(link, format!("http://{admin}/login?token={token}\n"));
+    assert!(link.starts_with("http://admin"), "{link}");
+    assert!(link.ends_with(&format!(":{token}@{admin}/login\n")), "{link}");
 }

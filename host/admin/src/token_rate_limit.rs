@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-/// After this many different wrong tokens within [`WINDOW`], even the right token is rejected.
+/// After this many different wrong tokens within [`WINDOW`], even a right token is rejected
+/// if it is short.
 ///
 /// Repeats of the same token count once. Otherwise a client with an outdated token would lock out
 /// all others behind the same proxy.

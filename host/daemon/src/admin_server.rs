@@ -95,9 +95,6 @@ impl AdminServer {
         if config.plugin_settings.capture.is_some() {
             router = router.layer(axum::Extension(outboxd_admin::Capturing));
         }
-        if self.generated_token.is_some() {
-            router = router.layer(axum::Extension(outboxd_admin::GeneratedToken));
-        }
         self.router.store(Arc::new(config.admin_prefix.mount(router)));
         self.say_how_to_log_in();
     }

@@ -5,6 +5,7 @@
 //! and collect the old token from a browser or a command.
 
 use std::fs::{self, OpenOptions};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -71,8 +72,15 @@ pub fn link(mut address: SocketAddr, token: Option<&SecretString>) -> String {
             Ipv6Addr::LOCALHOST.into()
         });
     }
-    let login = token.map(|token| format!("login?token={}", token.expose_secret()));
-    format!("http://{address}/{}", login.unwrap_or_default())
+    match token {
+        // Chromium ignores a password without a user, and Firefox a new password of the same user.
+        Some(token) => {
+            let token = token.expose_secret();
+            let number = BuildHasherDefault::<DefaultHasher>::new().hash_one(token) % 10_000;
+            format!("http://admin{number}:{token}@{address}/login")
+        }
+        None => format!("http://{address}/"),
+    }
 }
 
 fn file(folder: &Path, address: SocketAddr) -> PathBuf {

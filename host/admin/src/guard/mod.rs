@@ -1,7 +1,6 @@
 //! Decides whether a request to the admin UI or the API is served: [`site`] checks where a browser
 //! sent it from, and [`token`] checks its credentials.
 
-mod login;
 mod refusal;
 mod site;
 mod token;
@@ -13,10 +12,10 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, HOST};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Redirect, Response};
 use secrecy::SecretString;
 use tokio::time::timeout;
 
@@ -24,7 +23,6 @@ use self::refusal::Refusal;
 use self::site::Site;
 use self::token::Credentials;
 pub use self::token::{Access, CSRF_FIELD};
-use crate::GeneratedToken;
 use crate::operations::actor::{Person, Via};
 use crate::server::Peer;
 use crate::token_rate_limit::TokenRateLimit;
@@ -34,6 +32,9 @@ const BODY_BYTES_MAX: usize = 256 << 10;
 
 /// Longest time in which a request body must arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The path of the link that `outboxd ui` prints.
+const LOGIN_PATH: &str = "/login";
 
 /// Headers that allow only the UI's own files, no inline script or style, and no framing. The
 /// referrer policy `same-origin` lets browsers send Origin with forms.
@@ -70,19 +71,10 @@ pub struct Session {
 pub async fn check_request(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let path = request.uri().path();
     let via = if path.starts_with("/api/") { Via::Api } else { Via::Page };
-    let generated_token = request.extensions().get::<GeneratedToken>().and(guard.token.load_full());
-    let mut response = match generated_token {
-        Some(token) if path == login::PATH => {
-            login::log_in(request.uri(), request.headers(), &token)
-        }
-        // The login page needs them, and they are the same everywhere.
-        Some(_) if matches!(path, "/assets/style.css" | "/assets/icon.svg") => {
-            next.run(request).await
-        }
-        _ => match guard.admit(request, via).await {
-            Ok(request) => next.run(request).await,
-            Err(refusal) => refusal.response(via),
-        },
+    let mut response = match guard.admit(request, via).await {
+        Ok(request) if request.uri().path() == LOGIN_PATH => leave_link(request.headers()),
+        Ok(request) => next.run(request).await,
+        Err(refusal) => refusal.response(via),
     };
     // The preview of an email brings a policy of its own.
     for (name, value) in SECURITY_HEADERS {
@@ -92,6 +84,13 @@ pub async fn check_request(State(guard): State<Guard>, request: Request, next: N
             .or_insert(HeaderValue::from_static(value));
     }
     response
+}
+
+/// Redirects to the overview. The browser keeps the link's credentials for this port. A relative
+/// URL would also keep them in the address bar, and in every link that the operator copies.
+fn leave_link(headers: &HeaderMap) -> Response {
+    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    Redirect::to(&format!("//{host}/")).into_response()
 }
 
 impl Guard {
@@ -108,11 +107,6 @@ impl Guard {
         let requires_token = admin_token.is_some();
         let site = site::check(&head.method, &head.headers, requires_token)?;
         let session = match &admin_token {
-            // It is too long to guess, and a rate limit would let any local account lock out the
-            // operator.
-            Some(admin_token) if head.extensions.get::<GeneratedToken>().is_some() => self
-                .session(admin_token, &credentials)
-                .ok_or_else(|| Refusal::NotLoggedIn { path: head.uri.path().into() })?,
             Some(admin_token) => {
                 self.authenticate(admin_token, &credentials, &head.headers, peer)?
             }
@@ -144,7 +138,8 @@ impl Guard {
     }
 
     /// Checks the request's token against the admin token and the read-only one. A peer that has
-    /// sent too many wrong tokens is refused without that check.
+    /// sent too many wrong tokens is refused, unless its token is too long to have been guessed.
+    /// Otherwise any local account could lock out the operator.
     fn authenticate(
         &self,
         admin_token: &SecretString,
@@ -152,25 +147,22 @@ impl Guard {
         headers: &HeaderMap,
         peer: IpAddr,
     ) -> Result<Session, Refusal> {
-        if !headers.contains_key(AUTHORIZATION) {
+        let Some(authorization) = headers.get(AUTHORIZATION) else {
             return Err(Refusal::Unauthorized);
-        }
-        if !self.rate_limit.allows(peer) {
-            return Err(Refusal::TooManyWrongTokens);
-        }
-        self.session(admin_token, credentials).ok_or_else(|| {
-            self.rate_limit.record_wrong_token(peer, headers[AUTHORIZATION].as_bytes());
-            Refusal::Unauthorized
-        })
-    }
-
-    /// Returns `None` if the credentials match neither token.
-    fn session(&self, admin_token: &SecretString, credentials: &Credentials) -> Option<Session> {
-        let access = credentials.access(admin_token, self.read_only_token.load().as_deref())?;
-        let csrf_token = match access {
-            Access::Full => credentials.csrf_token(),
-            Access::ReadOnly => None,
         };
-        Some(Session { access, csrf_token })
+        let access = credentials.access(admin_token, self.read_only_token.load().as_deref());
+        let is_locked_out = !self.rate_limit.allows(peer);
+        match access {
+            Some(access) if !is_locked_out || credentials.is_unguessable() => {
+                let csrf_token = credentials.csrf_token().filter(|_| access == Access::Full);
+                Ok(Session { access, csrf_token })
+            }
+            _ if is_locked_out => Err(Refusal::TooManyWrongTokens),
+            _ => {
+                self.rate_limit.record_wrong_token(peer, authorization.as_bytes());
+                let is_script = headers.get("sec-fetch-mode").is_some_and(|mode| mode == "cors");
+                Err(if is_script { Refusal::OutdatedPage } else { Refusal::Unauthorized })
+            }
+        }
     }
 }

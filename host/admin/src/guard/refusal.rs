@@ -19,10 +19,9 @@ pub enum Refusal {
     /// The Origin differs from the Host, and nothing shows that a proxy is the reason.
     ForeignOrigin,
     Unauthorized,
-    /// The request for this path lacks the generated token.
-    NotLoggedIn {
-        path: String,
-    },
+    /// An open page refreshes itself with a token that no longer works, as after a restart. The
+    /// browser must not open its login dialog for that.
+    OutdatedPage,
     /// The read-only token was used for a change.
     ReadOnly,
     TooManyWrongTokens,
@@ -40,10 +39,6 @@ impl Refusal {
                 let challenges = ["Basic realm=\"outboxd\"", "Bearer"]
                     .map(|challenge| (WWW_AUTHENTICATE, challenge));
                 (status, AppendHeaders(challenges), line).into_response()
-            }
-            Refusal::NotLoggedIn { path } if matches!(via, Via::Page) => super::login::page(&path),
-            Refusal::NotLoggedIn { .. } => {
-                (status, [(WWW_AUTHENTICATE, "Bearer")], line).into_response()
             }
             Refusal::TooManyWrongTokens => {
                 (status, [(RETRY_AFTER, WINDOW.as_secs())], line).into_response()
@@ -67,13 +62,11 @@ impl Refusal {
                 "requests of other sites are not served, and this request's Origin differs from its Host header; behind a \
                  proxy, use HTTPS, or set admin_token and log in with it, then reload the page",
             ),
-            Refusal::Unauthorized => (
+            Refusal::Unauthorized | Refusal::OutdatedPage => (
                 StatusCode::UNAUTHORIZED,
-                "the admin_token is required: as a Bearer token, or as the password with any user name",
-            ),
-            Refusal::NotLoggedIn { .. } => (
-                StatusCode::UNAUTHORIZED,
-                "a Bearer token is required; \"outboxd ui --token\" prints it if you run it as the relay's account, with the relay's OUTBOXD_CACHE if it has one",
+                "the admin token is required, as a Bearer token or as the password with any user name; unless you have set \
+                 admin_token, each start makes a new one, which \"outboxd ui --token\" prints if you run it as the relay's \
+                 account, with the relay's OUTBOXD_CACHE if it has one",
             ),
             Refusal::ReadOnly => {
                 (StatusCode::FORBIDDEN, "this token is read-only; changes require the admin_token")

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use axum::body::Bytes;
-use axum::http::header::{AUTHORIZATION, COOKIE, HOST};
-use axum::http::{HeaderMap, Uri};
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use secrecy::{ExposeSecret, SecretString};
@@ -13,6 +13,9 @@ use sha2::{Digest, Sha256};
 /// The name of the hidden field with the CSRF token. It is the first field of its form.
 pub const CSRF_FIELD: &str = "csrf";
 
+/// The length of a generated token. Characters.
+const UNGUESSABLE_CHARS_MIN: usize = 32;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Access {
     #[default]
@@ -20,11 +23,10 @@ pub enum Access {
     ReadOnly,
 }
 
-/// The content of the Authorization header, or else of the login's cookie.
+/// The content of the Authorization header.
 pub enum Credentials {
     None,
     Bearer(String),
-    Cookie(String),
     /// The password is the token.
     Basic {
         user: String,
@@ -48,9 +50,19 @@ impl Credentials {
             Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => {
                 basic(pair.trim()).unwrap_or(Credentials::None)
             }
-            _ => token_in_cookie(headers)
-                .map_or(Credentials::None, |token| Credentials::Cookie(token.into())),
+            _ => Credentials::None,
         }
+    }
+
+    fn token(&self) -> Option<&str> {
+        match self {
+            Credentials::None => None,
+            Credentials::Bearer(token) | Credentials::Basic { password: token, .. } => Some(token),
+        }
+    }
+
+    pub fn is_unguessable(&self) -> bool {
+        self.token().is_some_and(|token| token.len() >= UNGUESSABLE_CHARS_MIN)
     }
 
     /// Returns what these credentials permit, or `None` if they match neither token.
@@ -59,12 +71,7 @@ impl Credentials {
         token: &SecretString,
         read_only_token: Option<&SecretString>,
     ) -> Option<Access> {
-        let (Credentials::Bearer(given)
-        | Credentials::Cookie(given)
-        | Credentials::Basic { password: given, .. }) = self
-        else {
-            return None;
-        };
+        let given = self.token()?;
         let matches = |token: &SecretString| {
             secrets_match(given.as_bytes(), token.expose_secret().as_bytes())
         };
@@ -81,7 +88,7 @@ impl Credentials {
     /// A Bearer token gets no CSRF token, because a proxy may add it to every request, including
     /// those of a DNS rebinding attack.
     pub fn csrf_token(&self) -> Option<String> {
-        let (Credentials::Basic { password, .. } | Credentials::Cookie(password)) = self else {
+        let Credentials::Basic { password, .. } = self else {
             return None;
         };
         Some(
@@ -106,21 +113,6 @@ impl Credentials {
             format!("somebody from {peer}")
         }
     }
-}
-
-fn token_in_cookie(headers: &HeaderMap) -> Option<&str> {
-    let name = cookie_name(headers);
-    let cookies =
-        headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    cookies
-        .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='))
-        .find_map(|(known, value)| (known == name).then_some(value))
-}
-
-/// All ports of a host share their cookies, so the name has the port. Two relays then keep theirs.
-pub fn cookie_name(headers: &HeaderMap) -> String {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()?.parse::<Uri>().ok());
-    format!("outboxd-{}", host.and_then(|host| host.port_u16()).unwrap_or(80))
 }
 
 /// Compares digests, so that the time taken reveals nothing about the secret.

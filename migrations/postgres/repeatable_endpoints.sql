@@ -36,6 +36,8 @@ begin
         problem := 'headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection';
     elsif length(secret) not between 8 and 255 or secret collate "C" ~ '[^ -~]|^ | $' then
         problem := 'secret: use 8 to 255 ASCII characters, without spaces around them';
+    elsif secret collate "C" ~ '^whsec_(whsec_|.*[^A-Za-z0-9+/=_-])' then
+        problem := 'secret: only base64 may follow whsec_';
     end if;
     if problem is not null then
         raise exception 'invalid endpoint %', problem using errcode = 'invalid_parameter_value';
@@ -126,6 +128,7 @@ declare
     is_own boolean := {require_own}({endpoint_update_literal});
     is_changed boolean;
     has_stray_mask boolean;
+    moves_headers boolean;
 begin
     perform {endpoint_lock}($1, $2);
     perform {endpoint_check}($3, $4, $5, null);
@@ -133,12 +136,19 @@ begin
         (e.url <> $3 or e.topics <> $4) is true,
         e.url <> $3 and $3 ~* '[[]secret]|%5bsecret%5d' or exists (
             select from jsonb_each_text($5) as h where h.value ~* '[[]secret]|%5bsecret%5d' and e.headers ->> h.key is distinct from h.value
+        ),
+        lower(substring(e.url from '^[^/]*//[^/?]*') collate "C") <> lower(substring($3 from '^[^/]*//[^/?]*') collate "C") and exists (
+            select from jsonb_each_text(coalesce($5, e.headers)) as h where $5 is null or h.value ~* '[[]secret]|%5bsecret%5d'
         )
-    into is_changed, has_stray_mask
+    into is_changed, has_stray_mask, moves_headers
     from {endpoints} as e
     where e.id = $2;
     if has_stray_mask then
         raise exception 'invalid endpoint URL or header: "[secret]" only stands for the value that is stored in its place; pass the full value'
+            using errcode = 'invalid_parameter_value';
+    elsif moves_headers then
+        -- Whoever may edit the URL may be unable to see the headers, and must not get them through another server.
+        raise exception 'invalid endpoint URL: it leads to another server, so enter the headers again, or remove them'
             using errcode = 'invalid_parameter_value';
     end if;
     update {endpoints} as e
@@ -209,22 +219,38 @@ begin
 end
 $outboxd_body$;
 
--- Replaces the secret and returns the new one. The old one signs too during the grace period, 24 hours by default. Passing the
--- current secret changes nothing, so a retry does not end the grace period.
+-- Replaces the secret and returns the new one. The old one signs too during the grace period, 24 hours by default. Earlier
+-- ones keep theirs, unless it is 0. Passing the current secret changes nothing, so it is safe to retry.
 create or replace function {endpoint_rotate}(tenant text, id text, grace interval default null, secret text default null) returns text
 language plpgsql volatile
 as $outboxd_body$
 declare
     is_own boolean := {require_own}({endpoint_rotate_literal});
     new_secret text := coalesce($4, {endpoint_new_secret}());
+    still_signing jsonb;
 begin
     perform {endpoint_lock}($1, $2);
     perform {endpoint_check}(null, null, null, new_secret);
     if $3 not between interval '0' and interval '30 days' then
         raise exception 'invalid endpoint grace period: use 0 to 30 days' using errcode = 'invalid_parameter_value';
     end if;
+    select jsonb_agg(s.entry order by s.number) into still_signing
+    from {endpoints} as e
+    cross join jsonb_array_elements(
+        jsonb_build_object('secret', e.previous_secret, 'expires_at_ms', floor(extract(epoch from e.previous_secret_expires_at) * 1000))
+        || coalesce(e.older_secrets, '[]')
+    ) with ordinality as s (entry, number)
+    where e.id = $2
+        and e.secret <> new_secret
+        and $3 is distinct from interval '0'
+        and (s.entry ->> 'expires_at_ms')::bigint > extract(epoch from statement_timestamp()) * 1000;
+    if jsonb_array_length(still_signing) >= 10 then
+        raise exception 'invalid endpoint rotation: 10 old secrets still sign; wait until one expires, or expire them all now'
+            using errcode = 'invalid_parameter_value';
+    end if;
     update {endpoints} as e
-    set previous_secret = e.secret,
+    set older_secrets = still_signing,
+        previous_secret = e.secret,
         previous_secret_expires_at = statement_timestamp() + coalesce($3, interval '24 hours'),
         secret = new_secret,
         updated_at = now()
@@ -327,4 +353,4 @@ select * from {endpoint_copies}() where {require_own}({endpoint_copies_literal},
 -- Reading it still needs the privilege to read the outbox.
 grant select on {endpoint_deliveries} to public;
 
-comment on view {endpoint_deliveries} is 'outboxd revision 6';
+comment on view {endpoint_deliveries} is 'outboxd revision 7';

@@ -27,7 +27,7 @@ create table if not exists {endpoint_call} (
 
 -- It checks the rules of host/core/src/endpoint_rules.rs, and then runs the action.
 create trigger {endpoint_call_trigger} after insert on {endpoint_call_unqualified}
-begin /* outboxd revision 6 */
+begin /* outboxd revision 7 */
     delete from {endpoint_call_unqualified};
     select raise(abort, 'invalid endpoint action: use add, update, configure, rotate, disable, enable, delete or test')
     where (new.action in ('add', 'update', 'configure', 'rotate', 'disable', 'enable', 'delete', 'test')) is not 1;
@@ -106,6 +106,19 @@ begin /* outboxd revision 6 */
                 where e.id = new.id and stored.key = h.key and stored.value = h.value
             )
         );
+    -- Whoever may edit the URL may be unable to see the headers, and must not get them through another server.
+    select raise(abort, 'invalid endpoint URL: it leads to another server, so enter the headers again, or remove them')
+    from (
+        select headers, lower(replace(replace(url, '://', ':'), '?', '/')) || '/' as old_url,
+            lower(replace(replace(new.url, '://', ':'), '?', '/')) || '/' as new_url
+        from {endpoints_unqualified}
+        where new.action = 'update' and id = new.id
+    ) as e
+    where substr(old_url, 1, instr(old_url, '/')) <> substr(new_url, 1, instr(new_url, '/')) and exists (
+        select 1
+        from json_each(coalesce(new.headers, e.headers)) as h
+        where new.headers is null or instr(replace(lower(h.value), '%5bsecret%5d', '[secret]'), '[secret]')
+    );
     -- The rules of host/core/src/endpoint_config.rs.
     select raise(abort, 'invalid endpoint action: only configure takes a config')
     where new.action <> 'configure' and new.config is not null;
@@ -154,6 +167,8 @@ begin /* outboxd revision 6 */
         and new.secret not glob '*[^ -~]*'
         and new.secret = trim(new.secret)
     ) is not 1;
+    select raise(abort, 'invalid endpoint secret: only base64 may follow whsec_')
+    where new.secret glob 'whsec_whsec_*' or new.secret glob 'whsec_*[^A-Za-z0-9+/=_-]*';
     select raise(abort, 'invalid endpoint grace period: use 0 to 30 days')
     where new.grace_ms not between 0 and 2592000000;
     select raise(abort, 'the tenant already has 100 endpoints, which is the limit; delete one first')
@@ -192,13 +207,24 @@ begin /* outboxd revision 6 */
         headers = coalesce(new.headers, headers),
         updated_at = {now_ms}
     where new.action = 'update' and id = new.id;
-    -- Passing the current secret changes nothing, so a retry does not end the grace period.
+    -- Earlier secrets keep their grace periods, unless this one is 0. Passing the current secret changes nothing.
     update {endpoints_unqualified}
-    set previous_secret = secret,
+    set older_secrets = (
+            select nullif(json_group_array(json(entry)), '[]')
+            from (
+                select json_object('secret', previous_secret, 'expires_at_ms', previous_secret_expires_at) as entry
+                union all select s.value from json_each(older_secrets) as s
+            )
+            where coalesce(new.grace_ms, 1) + 0 > 0 and json_extract(entry, '$.expires_at_ms') > {now_ms}
+        ),
+        previous_secret = secret,
         previous_secret_expires_at = {now_ms} + cast(coalesce(new.grace_ms, 86400000) as integer),
         secret = new.secret,
         updated_at = {now_ms}
     where new.action = 'rotate' and id = new.id and secret <> new.secret;
+    select raise(abort, 'invalid endpoint rotation: 10 old secrets still sign; wait until one expires, or expire them all now')
+    from {endpoints_unqualified}
+    where new.action = 'rotate' and id = new.id and json_array_length(older_secrets) >= 10;
     update {endpoints_unqualified}
     set state = 'disabled',
         disabled_at = {now_ms},

@@ -37,6 +37,9 @@ pub const SECRET_PREFIX: &str = "whsec_";
 pub const GRACE_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 const GRACE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
+/// The most old secrets that sign at once. Each makes the header with the signatures longer.
+pub const OLD_SECRETS_MAX: usize = 10;
+
 /// The headers that an endpoint may not set, because the message or the connection determines them.
 /// The same goes for all `webhook-*` and `proxy-*` headers. An attempt would silently leave them
 /// out, so they are rejected here.
@@ -59,6 +62,9 @@ pub const RESERVED_HEADERS: [&str; 13] = [
 pub const TOO_MANY: &str =
     "the tenant already has 100 endpoints, which is the limit; delete one first";
 pub const STRAY_MASK: &str = "invalid endpoint URL or header: \"[secret]\" only stands for the value that is stored in its place; pass the full value";
+pub const MOVES_HEADERS: &str =
+    "invalid endpoint URL: it leads to another server, so enter the headers again, or remove them";
+pub const TOO_MANY_SECRETS: &str = "invalid endpoint rotation: 10 old secrets still sign; wait until one expires, or expire them all now";
 pub const TEST_WHILE_DISABLED: &str =
     "the endpoint is disabled; enable it before you send a test event";
 
@@ -138,6 +144,15 @@ pub fn check_unmasked(url: &str, headers: &BTreeMap<String, String>) -> Result<(
     if is_masked { Err(STRAY_MASK.into()) } else { Ok(()) }
 }
 
+/// Whether a new URL leads to another server. An endpoint's headers must not follow it there,
+/// because whoever may edit the URL may be unable to see them. Two spellings of a port differ.
+pub fn has_other_origin(old_url: &str, new_url: &str) -> bool {
+    fn origin(url: &str) -> &str {
+        url.match_indices(['/', '?']).nth(2).map_or(url, |(end, _)| &url[..end])
+    }
+    !origin(old_url).eq_ignore_ascii_case(origin(new_url))
+}
+
 /// Also finds a mask that a URL library has percent-encoded.
 pub fn has_mask(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
@@ -151,6 +166,15 @@ pub fn check_secret(secret: &str) -> Result<(), String> {
     require(
         (8..=255).contains(&secret.len()) && is_ascii && secret.trim() == secret,
         "secret: use 8 to 255 ASCII characters, without spaces around them",
+    )?;
+    // Some senders use the URL-safe alphabet, and sign with the text itself.
+    let is_key = |key: &str| {
+        !key.starts_with(SECRET_PREFIX)
+            && consists_of(key, |byte| byte.is_ascii_alphanumeric() || b"+/=_-".contains(&byte))
+    };
+    require(
+        secret.strip_prefix(SECRET_PREFIX).is_none_or(is_key),
+        "secret: only base64 may follow whsec_",
     )
 }
 

@@ -67,7 +67,7 @@ pub use claim::{
     Attempt, AttemptRecord, Claim, InRun, Lane, Lease, LeaseId, LeaseStatus, RunLimits, Settlement,
 };
 pub use database_url::{
-    DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at,
+    Authority, DatabaseKind, MySqlUrl, PostgresUrl, Tls, TlsMode, postgres_url_at,
 };
 pub use decide::{admit, decide};
 pub use endpoint_choices::{EndpointChoices, EndpointEvent, NO_LONGER_RECEIVES};

@@ -23,7 +23,7 @@ pub(crate) const MIGRATE: &str = "run \"outboxd migrate\"";
 
 /// The advice for an older schema.
 pub(crate) const UPGRADE: &str =
-    "stop its relays, then run \"outboxd migrate\" (docs/guides/upgrading.md)";
+    "stop any relays older than 0.8.0, then run \"outboxd migrate\" (docs/guides/upgrading.md)";
 
 pub(crate) const READ_ONLY: &str =
     "the server is read-only; the database URL must lead to the primary";

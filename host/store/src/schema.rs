@@ -18,8 +18,18 @@ pub(crate) struct Migration<'a> {
     pub(crate) text: &'a str,
 }
 
+/// Columns that a migration adds to the endpoints. MySQL and SQLite can't add a column only if it
+/// is missing, so the migration has a slot for them.
+pub(crate) struct AddedColumns {
+    pub(crate) version: i64,
+    pub(crate) slot: &'static str,
+    /// One of the columns.
+    pub(crate) column: &'static str,
+    pub(crate) text: &'static str,
+}
+
 /// The schema version that this binary migrates to, and delivers on.
-pub(crate) const VERSION: i64 = 9;
+pub(crate) const VERSION: i64 = 10;
 
 /// The oldest schema version whose binaries can work with [`VERSION`].
 const WORKS_WITH: i64 = 9;
@@ -29,7 +39,7 @@ pub(crate) const REPEATABLE_VERSION: i64 = 7;
 
 /// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new
 /// schema version.
-pub(crate) const REVISION: u32 = 6;
+pub(crate) const REVISION: u32 = 7;
 
 /// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
 /// Its key is this prefix, the name and a closing quote. Cancellations are in the same table, and
@@ -84,6 +94,11 @@ impl Migrated {
     /// Whether an existing outbox gets a new version.
     pub fn is_upgrade(self) -> bool {
         (1..self.to).contains(&self.from)
+    }
+
+    /// Whether the relays of the earlier version can no longer use the outbox.
+    pub fn stops_older_relays(self) -> bool {
+        self.is_upgrade() && self.from < WORKS_WITH
     }
 }
 

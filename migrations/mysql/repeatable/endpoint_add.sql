@@ -7,7 +7,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_headers longtext character set utf8mb4,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 43'
+comment 'outboxd revision 46'
 modifies sql data
 sql security invoker
 begin

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use outboxd_core::endpoint_rules as rules;
 use serde_json::json;
 
-use super::endpoint_secrets::Edit;
+use super::endpoint_secrets;
 use super::endpoints::{publish_query, replace_nul};
 use super::records::{audit_query, forget_query};
 use super::{Database, Query, query};
@@ -81,6 +81,7 @@ async fn add_endpoint(
         secret: new.secret.clone(),
         previous_secret: None,
         previous_secret_expires_at_ms: None,
+        older_secrets: Vec::new(),
     };
     let StoredSecrets { columns, sealed } = database
         .keys_for_endpoints()
@@ -155,22 +156,20 @@ fn endpoint_queries(
             let mut is_changed = topics.as_ref().is_some_and(|topics| *topics != old.topics)
                 || config.as_ref().is_some_and(|config| *config != old.config);
             if url.is_some() || headers.is_some() {
-                let mut edit = Edit::open(database, row)?;
-                edit.update(url.as_ref(), headers.as_ref())?;
-                is_changed |= edit.new.url != edit.old.url;
-                condition = edit.into_query(database)?;
+                let (write, has_new_url) =
+                    endpoint_secrets::update(database, row, url.as_ref(), headers.as_ref())?;
+                is_changed |= has_new_url;
+                condition = write;
             }
             let topics = topics.as_ref().map(|topics| json!(topics).to_string());
             let is_changed = i64::from(is_changed);
             query!(sql.update_endpoint, id, is_changed, topics.as_deref(), config.as_deref())
         }
-        EndpointChange::Rotate { secret, grace } => {
-            let mut edit = Edit::open(database, row)?;
-            edit.rotate(secret, *grace);
-            if edit.new == edit.old {
-                return Ok((condition, None));
+        EndpointChange::Rotate { secret, grace, force } => {
+            match endpoint_secrets::rotate(database, row, secret, *grace, *force)? {
+                Some(write) => condition = write,
+                None => return Ok((condition, None)),
             }
-            condition = edit.into_query(database)?;
             // This only sets the time of the change.
             query!(sql.update_endpoint, id, 0_i64, None::<&str>, None::<&str>)
         }

@@ -193,7 +193,7 @@ fn as_json<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> 
 pub struct EndpointTarget {
     pub endpoint: Endpoint,
     pub headers: BTreeMap<String, String>,
-    /// The current secret, and then the previous one during its grace period.
+    /// The current secret, and then the old ones whose grace periods are running, newest first.
     pub secrets: Vec<String>,
     /// Why its sealed values can't be opened. It then has no secrets, no headers and a masked URL.
     pub open_error: Option<String>,
@@ -233,10 +233,12 @@ pub enum EndpointChange {
         config: Option<String>,
     },
     /// Replaces the secret. During the grace period, requests are also signed with the replaced
-    /// secret, but no longer with any earlier one.
+    /// secret. Earlier secrets keep their grace periods, unless this one is zero.
     Rotate {
         secret: String,
         grace: Duration,
+        /// Ends the earlier secrets anyway.
+        force: bool,
     },
     Disable {
         reason: String,
@@ -303,7 +305,7 @@ impl EndpointChange {
                 let config_check = config.as_deref().map_or(Ok(()), EndpointConfig::check);
                 url_check.and(topics_check).and(headers_check).and(config_check)
             }
-            EndpointChange::Rotate { secret, grace } => {
+            EndpointChange::Rotate { secret, grace, .. } => {
                 rules::check_secret(secret).and(rules::check_grace(*grace))
             }
             EndpointChange::Disable { .. } | EndpointChange::Enable | EndpointChange::Delete => {

@@ -34,6 +34,7 @@ from_row! {
         pub(crate) now_ms: i64,
         secret: Option<Text> = None,
         previous_secret: Option<Text> = None,
+        older_secrets: Option<Text> = None,
         sealed: Option<Text> = None,
         sealed_key: Option<Text> = None,
         /// 1 if its current outage has had a notice.
@@ -77,6 +78,9 @@ impl EndpointRow {
             secret: text(&self.secret).unwrap_or_default(),
             previous_secret: text(&self.previous_secret),
             previous_secret_expires_at_ms: self.previous_secret_expires_at_ms,
+            older_secrets: (self.older_secrets.as_ref())
+                .and_then(|json| serde_json::from_str(&json.0).ok())
+                .unwrap_or_default(),
         };
         let key = || text(&self.sealed_key).unwrap_or_default();
         StoredSecrets {
@@ -94,14 +98,17 @@ impl EndpointRow {
             has_failure_notice: self.notice_count > 0,
             now_ms: self.now_ms,
         };
-        match keys.open(self.owner(), &self.stored_secrets()) {
+        match keys.open(self.owner(), &self.stored_secrets(), self.now_ms) {
             Err(error) => target.open_error = Some(error),
             Ok(opened) => {
-                // After a secret is rotated, the previous one stays valid for a grace period.
-                let grace_ends_at_ms = self.if_future(opened.previous_secret_expires_at_ms);
-                target.secrets.push(opened.secret);
-                target.secrets.extend(grace_ends_at_ms.and(opened.previous_secret));
-                target.endpoint.previous_secret_expires_at_ms = grace_ends_at_ms;
+                target.secrets.push(opened.secret.clone());
+                for secret in opened.old_secrets_at(self.now_ms).filter_map(|old| old.secret) {
+                    if !target.secrets.contains(&secret) {
+                        target.secrets.push(secret);
+                    }
+                }
+                target.endpoint.previous_secret_expires_at_ms =
+                    self.if_future(opened.previous_secret_expires_at_ms);
                 target.endpoint.url = opened.url;
                 target.headers = opened.headers;
             }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use outboxd_core::endpoint_rules::MASK;
+use outboxd_core::endpoint_rules::{MASK, has_mask};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,8 @@ const KEY_BYTES: usize = 32;
 
 const UNAVAILABLE: &str = "a key in endpoint_keys is unreadable or missing on this machine; run this where the relay's keys are, or use the admin API";
 
+const UNDECIDED: &str = "customer endpoints need endpoint_keys in outboxd.toml, or a dump shows their secrets; make a key with \"outboxd endpoints generate-key FILE\", or write endpoint_keys = [] to store them unencrypted";
+
 /// The setting `endpoint_keys`. The first key seals, and all of them open.
 #[derive(Clone, Default)]
 pub struct EndpointKeys(State);
@@ -30,6 +32,8 @@ pub struct EndpointKeys(State);
 enum State {
     #[default]
     None,
+    /// The configuration doesn't say whether to seal, so no secret may be stored.
+    Undecided,
     /// The configuration names keys that this machine lacks.
     Unavailable,
     Loaded {
@@ -85,6 +89,36 @@ pub(crate) struct Secrets {
     pub secret: String,
     pub previous_secret: Option<String>,
     pub previous_secret_expires_at_ms: Option<i64>,
+    /// The secrets before the previous one, newest first.
+    #[serde(default)]
+    pub older_secrets: Vec<OldSecret>,
+}
+
+/// A secret that was replaced. In a column of a sealed row, `None` stands for the sealed old secret
+/// with that expiry, and an empty string for the sealed current one.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OldSecret {
+    pub secret: Option<String>,
+    pub expires_at_ms: i64,
+}
+
+impl Secrets {
+    /// Returns the old secrets that still sign at this time, newest first.
+    pub(crate) fn old_secrets_at(&self, now_ms: i64) -> impl Iterator<Item = OldSecret> {
+        let previous = self
+            .previous_secret_expires_at_ms
+            .map(|expires_at_ms| OldSecret { secret: self.previous_secret.clone(), expires_at_ms });
+        let all = previous.into_iter().chain(self.older_secrets.iter().cloned());
+        all.filter(move |old| old.expires_at_ms > now_ms)
+    }
+
+    /// Whether a column still stands for a sealed value.
+    fn has_mask_at(&self, now_ms: i64) -> bool {
+        has_mask(&self.url)
+            || self.headers.values().any(|value| value == MASK)
+            || self.secret.is_empty()
+            || self.old_secrets_at(now_ms).any(|old| old.secret.is_none_or(|it| it.is_empty()))
+    }
 }
 
 /// [`Secrets`] as a row stores them.
@@ -158,6 +192,15 @@ impl EndpointKeys {
         EndpointKeys(State::Unavailable)
     }
 
+    /// Stands for a configuration that must set `endpoint_keys` before it can have endpoints.
+    pub fn undecided() -> EndpointKeys {
+        EndpointKeys(State::Undecided)
+    }
+
+    pub fn require_decided(&self) -> Result<(), String> {
+        if matches!(self.0, State::Undecided) { Err(UNDECIDED.into()) } else { Ok(()) }
+    }
+
     pub fn is_unavailable(&self) -> bool {
         matches!(self.0, State::Unavailable)
     }
@@ -170,7 +213,9 @@ impl EndpointKeys {
     /// Returns the ID of the key that seals, or why there is none.
     pub fn first_id(&self) -> Result<&str, String> {
         match &self.0 {
-            State::None => Err("endpoint_keys is not set in outboxd.toml".into()),
+            State::None | State::Undecided => {
+                Err("endpoint_keys is not set in outboxd.toml".into())
+            }
             State::Unavailable => Err(UNAVAILABLE.into()),
             State::Loaded { keys, .. } => Ok(&keys[0].id),
         }
@@ -179,7 +224,7 @@ impl EndpointKeys {
     fn keys(&self) -> &[Key] {
         match &self.0 {
             State::Loaded { keys, .. } => keys,
-            State::None | State::Unavailable => &[],
+            State::None | State::Undecided | State::Unavailable => &[],
         }
     }
 
@@ -187,6 +232,7 @@ impl EndpointKeys {
     pub(crate) fn seal(&self, owner: Owner<'_>, secrets: Secrets) -> Result<StoredSecrets, String> {
         let (key, mask_url) = match &self.0 {
             State::None => return Ok(StoredSecrets::plain(secrets)),
+            State::Undecided => return Err(UNDECIDED.into()),
             State::Unavailable => return Err(UNAVAILABLE.into()),
             State::Loaded { keys, mask_url } => (&keys[0], mask_url),
         };
@@ -196,6 +242,9 @@ impl EndpointKeys {
             secret: String::new(),
             previous_secret: None,
             previous_secret_expires_at_ms: secrets.previous_secret_expires_at_ms,
+            older_secrets: (secrets.older_secrets.iter())
+                .map(|old| OldSecret { secret: None, ..*old })
+                .collect(),
         };
         let plaintext = Plaintext { masked_url: columns.url.clone(), secrets };
         let mut bytes = json!(plaintext).to_string().into_bytes();
@@ -211,9 +260,22 @@ impl EndpointKeys {
         Ok(StoredSecrets { columns, sealed: Some(Sealed { key: key.id.clone(), text }) })
     }
 
-    /// Returns an endpoint's current values.
-    pub(crate) fn open(&self, owner: Owner<'_>, stored: &StoredSecrets) -> Result<Secrets, String> {
-        let Some(sealed) = &stored.sealed else { return Ok(stored.columns.clone()) };
+    /// Returns an endpoint's current values. Once all of them have been replaced, that needs no
+    /// key, which is how an endpoint is repaired if its key is lost.
+    pub(crate) fn open(
+        &self,
+        owner: Owner<'_>,
+        StoredSecrets { columns, sealed }: &StoredSecrets,
+        now_ms: i64,
+    ) -> Result<Secrets, String> {
+        match sealed.as_ref().map(|sealed| self.decrypt(owner, sealed)) {
+            Some(Ok(plaintext)) => Ok(plaintext.updated_by(columns.clone())),
+            Some(Err(error)) if columns.has_mask_at(now_ms) => Err(error),
+            Some(Err(_)) | None => Ok(columns.clone()),
+        }
+    }
+
+    fn decrypt(&self, owner: Owner<'_>, sealed: &Sealed) -> Result<Plaintext, String> {
         if self.is_unavailable() {
             return Err(UNAVAILABLE.into());
         }
@@ -231,10 +293,9 @@ impl EndpointKeys {
             let plaintext = key.cipher.open_in_place(nonce, owner.associated_data(), rest).ok()?;
             serde_json::from_slice(plaintext).ok()
         };
-        let plaintext = decrypt().ok_or_else(|| {
+        decrypt().ok_or_else(|| {
             format!("the sealed secrets of endpoint {id:?} are damaged, or belong to another ID or tenant")
-        })?;
-        Ok(plaintext.updated_by(stored.columns.clone()))
+        })
     }
 }
 
@@ -262,6 +323,17 @@ impl Plaintext {
         if columns.secret.is_empty() || (is_rotated_once && columns.secret == sealed.secret) {
             return Secrets { url: columns.url, headers: columns.headers, ..sealed };
         }
+        let sealed_old = Vec::from_iter(sealed.old_secrets_at(i64::MIN));
+        let unmask = |old: OldSecret| match old.secret.as_deref() {
+            None => sealed_old
+                .iter()
+                .filter(|it| it.expires_at_ms == old.expires_at_ms)
+                .cloned()
+                .collect(),
+            Some("") => vec![OldSecret { secret: Some(sealed.secret.clone()), ..old }],
+            Some(_) => vec![old],
+        };
+        columns.older_secrets = columns.older_secrets.into_iter().flat_map(unmask).collect();
         if is_rotated_once {
             columns.previous_secret = Some(sealed.secret);
         }

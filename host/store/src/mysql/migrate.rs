@@ -25,8 +25,8 @@ use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::row::VersionRow;
 use crate::schema::{
-    Caller, Migrated, Migration, REPEATABLE_VERSION, VERSION, foreign_table_error, plan,
-    record_version,
+    AddedColumns, Caller, Migrated, Migration, REPEATABLE_VERSION, VERSION, foreign_table_error,
+    plan, record_version,
 };
 use crate::statement::Names;
 use crate::text::Text;
@@ -35,7 +35,7 @@ use crate::{OutboxError, Printed, Procedures, StoreOptions, Verdict};
 /// Returns the migrations. The file of version 5 ends by dropping and creating the procedures,
 /// which would revoke the grants on them. That part is left out, and [`procedures`] installs them
 /// instead.
-pub(super) fn migrations() -> [Migration<'static>; 5] {
+pub(super) fn migrations() -> [Migration<'static>; 6] {
     let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
     let tables = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
     [
@@ -56,12 +56,27 @@ pub(super) fn migrations() -> [Migration<'static>; 5] {
             version: 9,
             text: include_str!("../../../../migrations/mysql/0009_one_schema.sql"),
         },
+        Migration {
+            version: 10,
+            text: include_str!("../../../../migrations/mysql/0010_older_secrets.sql"),
+        },
     ]
 }
 
-/// The part of migration 9 that can't run twice.
-pub(super) const ENDPOINT_COLUMNS: &str =
-    include_str!("../../../../migrations/mysql/0009_endpoint_columns.sql");
+pub(super) const ADDED_COLUMNS: [AddedColumns; 2] = [
+    AddedColumns {
+        version: 9,
+        slot: "add_endpoint_columns",
+        column: "sealed_key",
+        text: include_str!("../../../../migrations/mysql/0009_endpoint_columns.sql"),
+    },
+    AddedColumns {
+        version: 10,
+        slot: "add_older_secrets",
+        column: "older_secrets",
+        text: include_str!("../../../../migrations/mysql/0010_columns.sql"),
+    },
+];
 
 /// The current definitions of the views, which replace those in the migrations.
 pub(super) const VIEWS: &str = include_str!("../../../../migrations/mysql/repeatable/views.sql");
@@ -237,8 +252,7 @@ async fn apply(
         let replace_view = names.render("create or replace view {readable} as select 1");
         session.queue(fill!(sql.try_upgrade_privileges, &*replace_view));
     }
-    let has_columns = comparison.has_endpoint_columns;
-    names.set_fragment("add_endpoint_columns", if has_columns { "" } else { ENDPOINT_COLUMNS });
+    comparison.fill_slots(&mut names, &ADDED_COLUMNS);
     for migration in migrations().iter().filter(|migration| migration.version > migrated.from) {
         session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
@@ -297,11 +311,12 @@ async fn own_table_exists(
 /// Returns the SQL of all migrations, views and procedures, for an operator or a migration tool.
 pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let mut names = Names::mysql(table);
-    names.set_fragment("alter_endpoints", ENDPOINT_COLUMNS);
-    names.set_fragment(
-        "add_endpoint_columns",
-        include_str!("sql/schema/export_endpoint_columns.sql"),
-    );
+    for added in ADDED_COLUMNS {
+        let mut with_statement = Names::mysql(table);
+        with_statement.set_fragment("alter_endpoints", added.text);
+        let guarded = with_statement.render(include_str!("sql/schema/export_endpoint_columns.sql"));
+        names.set(added.slot, guarded.trim_end());
+    }
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
     let tables = names.render(&tables);

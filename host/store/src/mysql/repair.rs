@@ -7,7 +7,7 @@ use outboxd_core::TableName;
 
 use super::literal::{fill, readable_literal};
 use super::migrate::{
-    ENDPOINT_COLUMNS, LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version,
+    ADDED_COLUMNS, LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version,
     with_session,
 };
 use super::session::{Session, server_error};
@@ -25,7 +25,8 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
         [(5, include_str!("sql/schema/create_versions_table.sql"))]
             .into_iter()
             .chain(migrations)
-            .chain([(9, ENDPOINT_COLUMNS), (REPEATABLE_VERSION, VIEWS)]),
+            .chain(ADDED_COLUMNS.map(|added| (added.version, added.text)))
+            .chain([(REPEATABLE_VERSION, VIEWS)]),
     )
 });
 

@@ -17,7 +17,7 @@ use super::{Kind, Object, trigger_body};
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
 use crate::row::VersionRow;
-use crate::schema::{Caller, Migrated, REPEATABLE_VERSION, REVISION, VERSION, plan};
+use crate::schema::{AddedColumns, Caller, Migrated, REPEATABLE_VERSION, REVISION, VERSION, plan};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{ErrorCause, OutboxError, doctor};
@@ -73,8 +73,8 @@ pub(crate) struct Comparison {
     pub(crate) is_recorded: bool,
     /// In the order in which the migrations create the objects.
     pub(crate) damage: Vec<Damage>,
-    /// Whether migration 9 has added its columns, which MySQL and SQLite can't do twice.
-    pub(crate) has_endpoint_columns: bool,
+    /// The names of the parts of the endpoints table.
+    endpoint_columns: Vec<String>,
     /// Whether a newer outboxd has migrated the outbox.
     is_newer: bool,
     is_rails_database: bool,
@@ -136,12 +136,21 @@ impl Comparison {
             applied,
             is_recorded: recorded.is_some(),
             damage,
-            has_endpoint_columns: catalog.iter().any(|row| {
-                row.name.0 == "sealed_key"
-                    && row.of_table.0.eq_ignore_ascii_case(&table.derived("endpoints"))
-            }),
+            endpoint_columns: catalog
+                .iter()
+                .filter(|row| row.of_table.0.eq_ignore_ascii_case(&table.derived("endpoints")))
+                .map(|row| row.name.0.clone())
+                .collect(),
             is_newer: revision.is_gt(),
             is_rails_database: has_object(catalog, RAILS_TABLE),
+        }
+    }
+
+    /// Fills each slot with the statement that adds its columns, unless they exist.
+    pub(crate) fn fill_slots(&self, names: &mut Names, added: &[AddedColumns]) {
+        for AddedColumns { slot, column, text, .. } in added {
+            let exists = self.endpoint_columns.iter().any(|name| name == column);
+            names.set_fragment(slot, if exists { "" } else { text });
         }
     }
 

@@ -33,6 +33,10 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         version: 9,
         text: include_str!("../../../../migrations/postgres/0009_one_schema.sql"),
     },
+    Migration {
+        version: 10,
+        text: include_str!("../../../../migrations/postgres/0010_older_secrets.sql"),
+    },
 ];
 
 /// The functions that are replaced without a new schema version.

@@ -12,7 +12,7 @@ use super::connect::connect_options;
 use super::open::{create, open};
 use super::repair::compare;
 use crate::row::VersionRow;
-use crate::schema::{self, Caller, Migrated, Migration, REVISION};
+use crate::schema::{self, AddedColumns, Caller, Migrated, Migration, REVISION};
 use crate::statement::Names;
 use crate::{OutboxError, Printed, Procedures, StoreOptions};
 
@@ -44,11 +44,26 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         version: 9,
         text: include_str!("../../../../migrations/sqlite/0009_one_schema.sql"),
     },
+    Migration {
+        version: 10,
+        text: include_str!("../../../../migrations/sqlite/0010_older_secrets.sql"),
+    },
 ];
 
-/// The part of migration 9 that can't run twice.
-pub(super) const ENDPOINT_COLUMNS: &str =
-    include_str!("../../../../migrations/sqlite/0009_endpoint_columns.sql");
+pub(super) const ADDED_COLUMNS: [AddedColumns; 2] = [
+    AddedColumns {
+        version: 9,
+        slot: "add_endpoint_columns",
+        column: "sealed_key",
+        text: include_str!("../../../../migrations/sqlite/0009_endpoint_columns.sql"),
+    },
+    AddedColumns {
+        version: 10,
+        slot: "add_older_secrets",
+        column: "older_secrets",
+        text: include_str!("../../../../migrations/sqlite/0010_columns.sql"),
+    },
+];
 
 /// The objects that hold no data, such as triggers. They are replaced without a new schema
 /// version whenever the installed ones are older than this binary's `REVISION`.
@@ -118,8 +133,7 @@ async fn apply(
         reject_foreign_tables(&mut transaction, table, OUTBOX_TABLE).await?;
     }
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
-    let has_columns = comparison.has_endpoint_columns;
-    names.set_fragment("add_endpoint_columns", if has_columns { "" } else { ENDPOINT_COLUMNS });
+    comparison.fill_slots(&mut names, &ADDED_COLUMNS);
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
@@ -284,7 +298,9 @@ pub(super) async fn read_schema_version(
 /// Returns the whole schema as one script.
 pub(crate) fn print(table: &TableName) -> Result<String, OutboxError> {
     let mut names = Names::sqlite(table).map_err(OutboxError::broken)?;
-    names.set_fragment("add_endpoint_columns", ENDPOINT_COLUMNS);
+    for added in ADDED_COLUMNS {
+        names.set_fragment(added.slot, added.text);
+    }
     let sql = Statements::new(&names);
     let check =
         schema::check_sql(&names, table, include_str!("sql/schema/check_existing_table.sql"));

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection};
 use super::Statements;
 use super::connect::connect_options;
 use super::migrate::{
-    ENDPOINT_COLUMNS, MIGRATIONS, REPEATABLE, execute, read_schema_version, record_version,
+    ADDED_COLUMNS, MIGRATIONS, REPEATABLE, execute, read_schema_version, record_version,
 };
 use super::open::create;
 use crate::objects::{self, Comparison, Kind, Object};
@@ -24,7 +24,7 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     // Each SQL file is paired with the schema version from which its objects must exist.
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let migrations = migrations.chain([(9, ENDPOINT_COLUMNS)]);
+    let migrations = migrations.chain(ADDED_COLUMNS.map(|added| (added.version, added.text)));
     // The repeatable files have objects without data, which are replaced without a new version.
     let repeatable = [(REPEATABLE_VERSION, REPEATABLE)];
     let mut objects =

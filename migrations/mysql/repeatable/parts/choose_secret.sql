@@ -8,5 +8,7 @@ begin
             or new_secret collate utf8mb4_bin regexp '[^ -~]|^ | $'
         then
             signal sqlstate '22023' set message_text = 'invalid endpoint secret: use 8 to 255 ASCII characters, without spaces around them';
+        elseif new_secret collate utf8mb4_bin regexp '^whsec_(whsec_|.*[^A-Za-z0-9+/=_-])' then
+            signal sqlstate '22023' set message_text = 'invalid endpoint secret: only base64 may follow whsec_';
         end if;
     end

@@ -39,10 +39,10 @@ pub(super) const PROCEDURES: &[Procedure] = procedures! {
     cancel_id 35
     replace 34
     publish_binary 19
-    endpoint_add 43
-    endpoint_update 44
+    endpoint_add 46
+    endpoint_update 47
     endpoint_configure 45
-    endpoint_rotate 38
+    endpoint_rotate 48
     endpoint_disable 39
     endpoint_enable 40
     endpoint_delete 41

@@ -14,13 +14,14 @@ use crate::statement::Names;
 use crate::{Migrated, OutboxError, Printed, StoreOptions};
 
 /// Relays reach the shared limits through the coordinator, so migration 8 is PostgreSQL's own.
-const MIGRATIONS: [(i64, &str); 3] = [
+const MIGRATIONS: [(i64, &str); 4] = [
     (7, include_str!("../../../../../migrations/citus/0007_outbox.sql")),
     (8, include_str!("../../../../../migrations/postgres/0008_limits.sql")),
     (9, include_str!("../../../../../migrations/citus/0009_one_schema.sql")),
+    (10, include_str!("../../../../../migrations/citus/0010_older_secrets.sql")),
 ];
 
-const _: () = assert!(VERSION == 9, "a new schema version needs a migration for Citus too");
+const _: () = assert!(VERSION == 10, "a new schema version needs a migration for Citus too");
 
 /// Creates the outbox, co-located with the distributed table `colocate_with`, or upgrades it.
 pub async fn migrate(

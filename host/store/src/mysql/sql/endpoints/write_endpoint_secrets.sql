@@ -7,6 +7,8 @@
 --   ?12 the end of the grace period in milliseconds since the epoch
 --   ?13 the new ciphertext, or null
 --   ?14 the ID of its key
+--   ?15 1 if the ciphertext has every value, or else 0
+--   ?16 the older secrets as JSON, or null
 update {endpoints}
 set url = convert(?8 using utf8mb4),
     headers = convert(?9 using utf8mb4),
@@ -15,7 +17,8 @@ set url = convert(?8 using utf8mb4),
     previous_secret_expires_at = timestamp '1970-01-01 00:00:00.000000' + interval ?12 * 1000 microsecond,
     sealed = ?13,
     sealed_key = ?14,
-    is_sealed = ?13 is not null
+    is_sealed = ?15,
+    older_secrets = convert(?16 using utf8mb4)
 where id = ?1
     and timestampdiff(microsecond, '1970-01-01', updated_at) div 1000 = ?2
     and url = ?3

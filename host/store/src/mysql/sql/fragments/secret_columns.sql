@@ -1,6 +1,7 @@
 -- The columns that only an attempt and a change of the secrets read.
 secret,
 previous_secret,
+older_secrets,
 sealed,
 sealed_key,
 cast(case when notified_failing_since = failing_since then 1 else 0 end as signed) as notice_count

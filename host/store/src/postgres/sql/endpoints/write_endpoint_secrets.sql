@@ -7,6 +7,8 @@
 --   $12 the end of the grace period in milliseconds since the epoch
 --   $13 the new ciphertext, or null
 --   $14 the ID of its key
+--   $15 1 if the ciphertext has every value, or else 0
+--   $16 the older secrets as JSON, or null
 update {endpoints}
 set url = $8,
     headers = $9::text::jsonb,
@@ -15,7 +17,8 @@ set url = $8,
     previous_secret_expires_at = timestamptz 'epoch' + $12::bigint * interval '1 millisecond',
     sealed = $13,
     sealed_key = $14,
-    is_sealed = $13::text is not null
+    is_sealed = $15::bigint = 1,
+    older_secrets = $16::text::jsonb
 where id = $1
     and floor(extract(epoch from updated_at) * 1000)::bigint = $2
     and url = $3

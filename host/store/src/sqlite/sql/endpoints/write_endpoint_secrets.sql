@@ -7,6 +7,8 @@
 --   ?12 the end of the grace period in milliseconds since the epoch
 --   ?13 the new ciphertext, or null
 --   ?14 the ID of its key
+--   ?15 1 if the ciphertext has every value, or else 0
+--   ?16 the older secrets as JSON, or null
 update {endpoints}
 set url = ?8,
     headers = ?9,
@@ -15,7 +17,8 @@ set url = ?8,
     previous_secret_expires_at = ?12,
     sealed = ?13,
     sealed_key = ?14,
-    is_sealed = ?13 is not null
+    is_sealed = ?15,
+    older_secrets = ?16
 where id = ?1
     and cast(updated_at as integer) = ?2
     and url = ?3

@@ -1,0 +1,3 @@
+-- Schema 10 begins here.
+
+-- It changes only the endpoints, which Citus lacks.

@@ -1,0 +1,3 @@
+-- Schema 10 begins here.
+
+{add_older_secrets}

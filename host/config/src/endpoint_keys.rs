@@ -1,5 +1,6 @@
 //! Reads `endpoint_keys`, the keys that seal the secrets of customers' endpoints.
 
+use outboxd_admin::operations::environment::allows_capture;
 use outboxd_base::redact;
 use outboxd_base::toml_reader::Reader;
 use outboxd_store::EndpointKeys;
@@ -11,7 +12,17 @@ use super::secret::secret_list;
 
 const KEY: &str = "endpoint_keys";
 
-pub(super) fn read(reader: &Reader, environment: &Environment, purpose: Purpose) -> EndpointKeys {
+/// `name` is the setting `environment`.
+pub(super) fn read(
+    reader: &Reader,
+    environment: &Environment,
+    purpose: Purpose,
+    name: Option<&str>,
+) -> EndpointKeys {
+    if !reader.has(KEY) && !name.is_some_and(allows_capture) {
+        reader.skip(KEY);
+        return EndpointKeys::undecided();
+    }
     let Some(texts) = secret_list(reader, KEY, environment, purpose == Purpose::Plugins) else {
         return EndpointKeys::unavailable();
     };

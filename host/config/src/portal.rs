@@ -48,9 +48,17 @@ pub(super) fn read(
     Some(PortalOptions {
         listen: listen.ok()?,
         url: url.ok()?,
-        keys: Keys::new(keys),
+        keys: Keys::new(keys.into_iter().flat_map(with_and_without_spaces).collect()),
         return_url: return_url.ok()?,
         title: title.unwrap_or_default(),
         plugin,
     })
+}
+
+/// An application may or may not trim the key that it signs with.
+fn with_and_without_spaces(key: SecretString) -> impl Iterator<Item = SecretString> {
+    let trimmed = key.expose_secret().trim();
+    let is_padded = trimmed != key.expose_secret() && trimmed.len() >= KEY_BYTES_MIN;
+    let trimmed = is_padded.then(|| SecretString::from(trimmed));
+    trimmed.into_iter().chain([key])
 }

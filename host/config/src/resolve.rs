@@ -141,6 +141,8 @@ pub fn resolve(
 
     // Read the remaining keys.
     let has_outboxes = reader.is_table("outboxes") && !reader.section("outboxes").keys().is_empty();
+    let environment_name = environment.get("OUTBOXD_ENVIRONMENT").filter(|name| !name.is_empty());
+    let environment_name = environment_name.or(reader.string("environment"));
     let mut config = Config {
         outboxes: Vec::new(),
         ignores_outboxes: has_database_override && has_outboxes,
@@ -205,14 +207,16 @@ pub fn resolve(
         roots,
         proxies,
         secrets,
-        endpoint_keys: super::endpoint_keys::read(&reader, environment, purpose),
+        endpoint_keys: super::endpoint_keys::read(
+            &reader,
+            environment,
+            purpose,
+            environment_name.as_deref(),
+        ),
         plugin_settings: Arc::new(plugin_settings),
         secret_files,
         credentials: credentials.clone(),
-        environment: environment
-            .get("OUTBOXD_ENVIRONMENT")
-            .filter(|name| !name.is_empty())
-            .or(reader.string("environment")),
+        environment: environment_name,
         traces: super::traces::collector(&reader, environment),
     };
 

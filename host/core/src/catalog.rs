@@ -1,8 +1,10 @@
 //! The catalog: the event types that customers can receive, from the file that a manifest names.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::Deserialize;
+use serde::de::{Deserializer as _, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::{PayloadFields, TopicPattern, one_line};
@@ -31,9 +33,39 @@ struct WrittenEntry {
     summary: Option<String>,
 }
 
+/// Reads the entries of a catalog. A map would silently keep only the last of two equal names.
+struct Entries;
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = BTreeMap<String, WrittenEntry>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut entries = BTreeMap::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if entries.contains_key(&name) {
+                return Err(A::Error::custom(format!("{name:?} is listed twice")));
+            }
+            // Editors read this key.
+            if name == "$schema" {
+                map.next_value::<IgnoredAny>()?;
+            } else {
+                entries.insert(name, map.next_value()?);
+            }
+        }
+        Ok(entries)
+    }
+}
+
 impl Catalog {
     pub fn parse(text: &str) -> Result<Catalog, String> {
-        let written: BTreeMap<String, WrittenEntry> = serde_json::from_str(text).map_err(|error| {
+        let mut json = serde_json::Deserializer::from_str(text);
+        let written =
+            json.deserialize_map(Entries).and_then(|entries| json.end().map(|()| entries));
+        let written = written.map_err(|error| {
             format!("{error}; write an object that gives each event type a description, an example and a summary")
         })?;
         let mut entries = BTreeMap::new();
@@ -126,6 +158,7 @@ mod tests {
         }
         for (text, expected) in [
             ("[]", "write an object"),
+            (r#"{"$schema": "a", "a": {"description": "", "example": 1}, "a": 2}"#, "listed twice"),
             (r#"{"a": {"description": ""}}"#, "missing field `example`"),
             (r#"{"a.*": {"description": "", "example": 1}}"#, "one event type"),
         ] {

@@ -80,6 +80,12 @@ impl EndpointChoices<'_> {
 }
 
 impl Routing {
+    /// Finds a format that the plugin offers. An import may have its name in capitals.
+    fn format(&self, name: &str) -> Option<&String> {
+        let exact = self.formats.iter().find(|format| *format == name);
+        exact.or_else(|| self.formats.iter().find(|format| format.eq_ignore_ascii_case(name)))
+    }
+
     /// Returns an endpoint's copy as the plugin's handler gets it, or why it becomes a dead letter
     /// without a call.
     pub fn webhook(
@@ -104,15 +110,15 @@ impl Routing {
             }
         }
         if let Some(format) = config.format {
-            if !self.formats.contains(&format) {
+            let Some(format) = self.format(&format) else {
                 let error = format!(
                     "the endpoint has the format {:?}, which is not in endpoints.formats of plugin {}; change either, and redrive",
                     one_line(&format, 80),
                     self.plugin
                 );
                 return Err((Reason::EndpointInvalid, error));
-            }
-            added.push((FORMAT_HEADER, format));
+            };
+            added.push((FORMAT_HEADER, format.clone()));
             added.push((SUMMARY_HEADER, self.catalog.summary(event_type, &event.payload)));
         }
         for (name, value) in added {

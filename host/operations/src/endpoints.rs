@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_base::redact;
-use outboxd_base::times::{moment, now_ms};
+use outboxd_base::times::now_ms;
 use outboxd_core::Routing;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
@@ -234,28 +234,24 @@ pub async fn edited_headers(
     new_url: Option<&str>,
     edits: BTreeMap<String, Option<String>>,
 ) -> Result<BTreeMap<String, String>, OperationError> {
-    let mut headers = with_secrets(store, &endpoint.id).await?.headers;
-    headers.retain(|name, _| !edits.contains_key(name));
-    check_kept_headers(endpoint, new_url, &Vec::from_iter(headers.keys().cloned()))?;
+    let target = load_target(store, &endpoint.id).await?;
+    // If the endpoint can't be opened, a mask keeps a header.
+    let value =
+        |name: &String| target.headers.get(name).map_or(redact::MASK, String::as_str).into();
+    let kept = endpoint.header_names.iter().filter(|name| !edits.contains_key(*name));
+    let mut headers = BTreeMap::from_iter(kept.map(|name| (name.clone(), value(name))));
+    // The store would take these values for ones that the caller has entered.
+    if !headers.is_empty() && new_url.is_some_and(|url| rules::has_other_origin(&endpoint.url, url))
+    {
+        let names = Vec::from_iter(headers.into_keys()).join(", ");
+        return Err(OperationError::Invalid(format!("{}: {names}", rules::MOVES_HEADERS)));
+    }
     headers.extend(edits.into_iter().filter_map(|(name, value)| Some((name, value?))));
     Ok(headers)
 }
 
-/// Whoever may edit the URL can't see the headers, and must not get them through another server.
-fn check_kept_headers(
-    endpoint: &Endpoint,
-    new_url: Option<&str>,
-    kept: &[String],
-) -> Result<(), OperationError> {
-    let has_new_origin =
-        new_url.is_some_and(|url| !origin(url).eq_ignore_ascii_case(origin(&endpoint.url)));
-    if has_new_origin && !kept.is_empty() {
-        return Err(OperationError::Invalid(format!(
-            "the URL leads to another server, so enter the headers again, or remove them: {}",
-            kept.join(", ")
-        )));
-    }
-    Ok(())
+async fn load_target(store: &dyn OutboxAdmin, id: &str) -> Result<EndpointTarget, OperationError> {
+    store.endpoint_targets(&[id.to_owned()]).await?.pop().ok_or_else(|| not_found(id))
 }
 
 /// Loads an endpoint with its secrets, its headers and its whole URL.
@@ -263,8 +259,7 @@ pub async fn with_secrets(
     store: &dyn OutboxAdmin,
     id: &str,
 ) -> Result<EndpointTarget, OperationError> {
-    let target = store.endpoint_targets(&[id.to_owned()]).await?.pop();
-    let mut target = target.ok_or_else(|| not_found(id))?;
+    let mut target = load_target(store, id).await?;
     target.open_error.take().map_or(Ok(target), |error| Err(OperationError::Invalid(error)))
 }
 
@@ -279,25 +274,11 @@ pub async fn update(
 ) -> Result<(), OperationError> {
     let Update { mut url, topics, headers, config } = new;
     let config = config.map(|config| config.0);
+    let old_url = load_target(store, &endpoint.id).await?.endpoint.url;
     // A client may send back what it has read.
     if url.as_ref().is_some_and(|url| *url == redact::masked_endpoint_url(&endpoint.url)) {
-        url = Some(with_secrets(store, &endpoint.id).await?.endpoint.url);
+        url = Some(old_url.clone());
     }
-    require_valid(url.as_deref().map_or(Ok(()), rules::check_url))?;
-    require_valid(topics.as_deref().map_or(Ok(()), rules::check_topics))?;
-    require_valid(headers.as_ref().map_or(Ok(()), rules::check_headers))?;
-    if url.as_deref().is_some_and(rules::has_mask) {
-        return Err(OperationError::Invalid(format!(
-            "the URL contains {}; pass the full URL, or omit it",
-            redact::MASK
-        )));
-    }
-    // A mask keeps the value of a sealed header.
-    let is_kept = |name: &&String| {
-        headers.as_ref().is_none_or(|new| new.get(*name).is_some_and(|value| value == redact::MASK))
-    };
-    let kept = Vec::from_iter(endpoint.header_names.iter().filter(is_kept).cloned());
-    check_kept_headers(endpoint, url.as_deref(), &kept)?;
     let fields = [
         ("URL", url.is_some()),
         ("topics", topics.is_some()),
@@ -311,10 +292,7 @@ pub async fn update(
             "nothing to update; pass a new URL, topics, headers, filter or format".into(),
         ));
     }
-    let has_new_url = match &url {
-        Some(url) => with_secrets(store, &endpoint.id).await?.endpoint.url != *url,
-        None => false,
-    };
+    let has_new_url = url.as_ref().is_some_and(|url| *url != old_url);
     let resume_in = if has_new_url { topics_with_keys(store).await? } else { Vec::new() };
     let change = AuditedChange {
         detail: format!(": {}", fields.join(", ")),
@@ -342,16 +320,8 @@ pub struct Rotation {
     pub secret: Option<String>,
     /// How long requests are also signed with the replaced secret.
     pub grace: Duration,
-    /// Rotates even during the grace period of an earlier rotation.
+    /// Also ends the secrets of earlier rotations, as a grace period of zero does.
     pub force: bool,
-}
-
-impl Rotation {
-    /// Whether it would unintentionally end a secret that the customer may still use, as a repeated
-    /// request would. Without a grace period, the operator means to end every earlier secret.
-    pub fn cuts_grace_short(&self, endpoint: &Endpoint) -> bool {
-        endpoint.previous_secret_expires_at_ms.is_some() && !self.force && !self.grace.is_zero()
-    }
 }
 
 /// Replaces the secret, and returns the new one. Importing the current secret changes nothing.
@@ -364,16 +334,10 @@ pub async fn rotate(
     let secret = rotation.secret.clone().unwrap_or_else(new_endpoint_secret);
     let grace = rotation.grace;
     require_valid(rules::check_secret(&secret).and(rules::check_grace(grace)))?;
-    if with_secrets(store, &endpoint.id).await?.secrets.first() == Some(&secret) {
+    if load_target(store, &endpoint.id).await?.secrets.first() == Some(&secret) {
         return Ok((secret, Changed::No));
     }
-    if rotation.cuts_grace_short(endpoint) {
-        return Err(OperationError::Conflict(format!(
-            "the secret was already rotated, and the previous one signs until {}; to rotate again and end it now, pass --force, or \"force\" in the API",
-            moment(endpoint.previous_secret_expires_at_ms.unwrap_or_default())
-        )));
-    }
-    let rotate = EndpointChange::Rotate { secret: secret.clone(), grace };
+    let rotate = EndpointChange::Rotate { secret: secret.clone(), grace, force: rotation.force };
     let change = AuditedChange {
         detail: format!(": grace period of {} s", grace.as_secs()),
         if_changed: IfChanged::Refuse,
@@ -630,11 +594,6 @@ fn truncate_to_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
 /// Redacts the endpoint's URL, because customers put tokens into their URLs.
 fn redacted(endpoint: Endpoint) -> Endpoint {
     Endpoint { url: redact::masked_endpoint_url(&endpoint.url), ..endpoint }
-}
-
-/// Returns a URL up to its path. Two spellings of one origin count as different.
-fn origin(url: &str) -> &str {
-    url.match_indices(['/', '?', '#']).nth(2).map_or(url, |(end, _)| &url[..end])
 }
 
 fn audit_name(id: &str, tenant: &str) -> String {

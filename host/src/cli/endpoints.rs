@@ -61,8 +61,7 @@ pub enum EndpointsCommand {
         /// How long the previous secret also signs. Use 0s if it has leaked [default: 24h]
         #[arg(long, value_name = "TIME")]
         grace: Option<String>,
-        /// Rotate during the grace period of an earlier rotation, whose old secret then stops
-        /// signing
+        /// Also end the old secrets of earlier rotations
         #[arg(long)]
         force: bool,
         #[command(flatten)]

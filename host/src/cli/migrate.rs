@@ -157,9 +157,7 @@ async fn migrate_cluster(
     let options = outbox_options(config, coordinator)?;
     upgrades.check(coordinator).await?;
     let migrated = citus::migrate(&options, colocate_with).await.context("cannot migrate")?;
-    if migrated.is_upgrade() {
-        upgrades.note_upgrade();
-    }
+    upgrades.note(migrated);
     // Version 0 means that there was no outbox yet.
     let done = match migrated.from {
         0 => format!("was created, co-located with {colocate_with}"),
@@ -206,8 +204,8 @@ async fn migrate_one(
         format!("is up to date: version {to}")
     };
     report(&format!("table {table} in {database} {done}"));
+    upgrades.note(migrated);
     if migrated.is_upgrade() {
-        upgrades.note_upgrade();
         // A repair builds the indexes for which the migration would have blocked producers.
         let repaired = outboxd_store::repair(&options).await;
         if let Some(damage) =

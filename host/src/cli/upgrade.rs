@@ -1,7 +1,7 @@
 //! What `outboxd migrate` does around the upgrade of an existing outbox.
 //!
-//! Only a backup undoes an upgrade, and no earlier relay delivers afterwards. So the command first
-//! makes sure that the new relay would.
+//! Only a backup undoes an upgrade, and relays before schema 9 don't deliver afterwards. So the
+//! command first makes sure that the new relay would.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use outboxd_admin::operations::environment::{
     UNSTAMPED, UNSTAMPED_ADVICE, allows_capture, has_attempts,
 };
-use outboxd_store::{OutboxAdmin, OutboxError, Store};
+use outboxd_store::{Migrated, OutboxAdmin, OutboxError, Store};
 use tokio::sync::OnceCell;
 
 use super::options::Global;
@@ -28,12 +28,17 @@ pub struct Upgrades<'a> {
     config: &'a Config,
     /// All outboxes share the plugins, so they are checked once.
     plugin_errors: OnceCell<Vec<String>>,
-    has_any: AtomicBool,
+    stops_relays: AtomicBool,
 }
 
 impl<'a> Upgrades<'a> {
     pub fn new(global: &'a Global, config: &'a Config) -> Self {
-        Upgrades { global, config, plugin_errors: OnceCell::new(), has_any: AtomicBool::new(false) }
+        Upgrades {
+            global,
+            config,
+            plugin_errors: OnceCell::new(),
+            stops_relays: AtomicBool::new(false),
+        }
     }
 
     /// Fails if the outbox has an older schema, and the new relay would refuse it or a plugin.
@@ -86,13 +91,13 @@ impl<'a> Upgrades<'a> {
         check_folder::errors(self.global, dir).await
     }
 
-    pub fn note_upgrade(&self) {
-        self.has_any.store(true, Ordering::Relaxed);
+    pub fn note(&self, migrated: Migrated) {
+        self.stops_relays.fetch_or(migrated.stops_older_relays(), Ordering::Relaxed);
     }
 
     /// Waits until the relays that were left running claim nothing more.
     pub async fn finish(&self) {
-        if self.has_any.load(Ordering::Relaxed) {
+        if self.stops_relays.load(Ordering::Relaxed) {
             tokio::time::sleep(RELAYS_STOP_WITHIN).await;
         }
     }

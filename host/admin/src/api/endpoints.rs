@@ -221,14 +221,14 @@ pub struct RotateEndpointRequest {
     grace: Option<String>,
     /// An existing `whsec_…` secret to import. By default, one is generated.
     secret: Option<String>,
-    /// Rotates during the grace period of an earlier rotation, whose old secret then stops signing.
+    /// Also ends the old secrets of earlier rotations.
     #[serde(default)]
     force: bool,
 }
 
 /// Rotate an endpoint's secret
 ///
-/// During the grace period of an earlier rotation, it responds with 409 unless you set `force` or a
+/// The old secrets of earlier rotations keep their grace periods, unless you set `force` or a
 /// `grace` of `0s`. To make the request safe to retry, pass your own `secret`.
 #[utoipa::path(post, path = "/endpoints/{id}/rotate", tag = "endpoints", params(EndpointId, TenantCheck), request_body = RotateEndpointRequest, responses((status = OK, description = "The new secret.", body = EndpointSecret)))]
 pub async fn rotate_endpoint(

@@ -142,7 +142,7 @@ struct RotateRequest {
 
 /// Rotate an endpoint's secret
 ///
-/// The old secret also signs for 24 hours. In that time, another rotation needs `expire_now`.
+/// The old secret also signs for 24 hours. So do earlier ones, until their own time ends.
 #[utoipa::path(post, path = "/api/endpoints/{id}/rotate", tag = "endpoints", params(EndpointId), request_body = RotateRequest, responses((status = OK, description = "The new secret.", body = EndpointSecret)))]
 async fn rotate_secret(
     tenant: Tenant,

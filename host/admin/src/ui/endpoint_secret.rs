@@ -108,11 +108,6 @@ async fn save(
         .as_deref()
         .map_or(Ok(()), rules::check_secret)
         .map_err(Mistake::invalid("secret"))?;
-    if rotation.cuts_grace_short(endpoint) {
-        return Err(Mistake::invalid("force")(
-            "nothing was changed; tick this to rotate again".into(),
-        ));
-    }
     match endpoints::rotate(&*admin.store, operator, endpoint, &rotation).await? {
         (secret, Changed::Yes) => Ok(secret),
         (_, Changed::No) => Err(Mistake::invalid("secret")(
@@ -133,8 +128,8 @@ fn rotation_page(endpoint: &Endpoint, input: &Input) -> Page {
         }
         @if let Some(ends_at_ms) = endpoint.previous_secret_expires_at_ms {
             div.caveat {
-                p { "The secret was already rotated. The one before it signs until " (timestamp(ends_at_ms)) ", and your customer may still use it." }
-                div.filter { (input.checkbox("End that secret now", "force")) }
+                p { "The secret was already rotated. The one before it keeps signing until " (timestamp(ends_at_ms)) "." }
+                div.filter { (input.checkbox("End the earlier secrets now", "force")) }
             }
         }
         div.actions {

@@ -11,7 +11,7 @@ use outboxd_store::{
 };
 
 use super::manifests::PluginFolder;
-use super::{retention, schedules};
+use super::{filters, retention, schedules};
 use outboxd_config::Config;
 
 /// Runs the store's own checks of the database and its schema, and then checks the outbox's
@@ -82,6 +82,7 @@ pub async fn examine(
     }
     if options.shard.is_none() && features.contains(&Feature::Endpoints) {
         add("endpoint keys", sealing::examine(admin).await.map(Vec::from_iter));
+        add("filters", filters::examine(admin, folder).await);
     }
     add("messages", check_messages(admin, folder).await);
     add("environment", check_stamp(admin, config.environment.as_deref()).await.map(Vec::from_iter));
@@ -100,7 +101,7 @@ async fn check_insert_privilege(
 ) -> Result<Option<Finding>, OutboxError> {
     const CHECK: &str = "follow-ups";
     let Some(key) = key else { return Ok(None) };
-    Ok(Some(match store.outbox.missing_insert().await? {
+    Ok(Some(match store.admin.missing_privileges(Feature::FollowUps).await? {
         None => Finding::ok(CHECK, "this role may publish them"),
         Some(grant) => Finding::fail(
             CHECK,

@@ -7,6 +7,7 @@
 mod brokers;
 mod credentials;
 mod database;
+mod filters;
 mod host;
 mod machine;
 pub mod manifests;

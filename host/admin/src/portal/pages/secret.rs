@@ -90,7 +90,7 @@ fn rotation_page(site: &Site, endpoint: &Endpoint, input: &Input) -> Response {
             p { b { (text(&endpoint.url, 2100)) } }
             p { "You get a new secret. For 24 hours we sign with both, so that you have time to update your server." }
             @if let Some(ms) = endpoint.previous_secret_expires_at_ms {
-                p.caveat { "You have rotated it recently, and the previous secret works until " (time(ms)) "." }
+                p.caveat { "You have rotated it recently. The previous secret keeps working until " (time(ms)) "." }
             }
             (input.checkbox("Expire the old secrets now, for example after a leak", "expire_now"))
             div.actions {

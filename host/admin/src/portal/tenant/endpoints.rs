@@ -46,8 +46,6 @@ impl Tenant {
         let Owned(endpoint) = owned;
         let mut update = settings.check(self.offer(), Some(endpoint))?;
         if update.url.is_some() || !settings.headers.is_empty() {
-            // After this, the only invalid input is a header that would follow to another server.
-            self.with_secrets(owned).await?;
             let mut edits = settings.headers.clone();
             for name in &endpoint.header_names {
                 if settings.headers.keys().any(|edited| edited.eq_ignore_ascii_case(name)) {
@@ -71,12 +69,13 @@ impl Tenant {
     pub async fn rotate(&self, owned: &Owned, ends_now: bool) -> Result<String, RequestError> {
         let grace = if ends_now { Duration::ZERO } else { rules::GRACE_DEFAULT };
         let rotation = Rotation { secret: None, grace, force: false };
-        if rotation.cuts_grace_short(&owned.0) {
-            let why = "the previous secret still works; wait until it expires, or expire the old secrets now";
-            return Err(RequestError::Conflict(why.into()));
+        match endpoints::rotate(self.store(), &self.person(), &owned.0, &rotation).await {
+            Err(OperationError::Invalid(why)) if why.contains(rules::TOO_MANY_SECRETS) => {
+                let why = "too many old secrets still work; wait until one expires, or expire the old secrets now";
+                Err(RequestError::Conflict(why.into()))
+            }
+            rotated => Ok(rotated.map_err(for_customer)?.0),
         }
-        let rotated = endpoints::rotate(self.store(), &self.person(), &owned.0, &rotation).await;
-        Ok(rotated.map_err(for_customer)?.0)
     }
 
     pub async fn enable(&self, Owned(endpoint): &Owned) -> Result<(), RequestError> {

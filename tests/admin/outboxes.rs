@@ -41,6 +41,7 @@ fn add(fleet: &FleetAdmin, name: &str, admin: Result<Admin, String>) {
     let database = format!("database of {name}");
     let table = "outbox".into();
     let server = String::new();
+    let admin = admin.map_err(|why| outboxd_admin::NotOpen { why, needs_upgrade: false });
     fleet.outboxes.set(Outbox { name: name.into(), database, table, server, admin });
 }
 

@@ -17,7 +17,7 @@ use outboxd_store::OutboxError;
 use tower_service::Service as _;
 
 use crate::error::RequestError;
-use crate::fleet::{FleetAdmin, OutboxScope};
+use crate::fleet::{FleetAdmin, NotOpen, OutboxScope};
 use crate::guard::{Guard, check_request};
 use crate::query::Fields;
 use crate::{Admin, api, ui};
@@ -63,9 +63,15 @@ async fn metrics(State(fleet): State<FleetAdmin>) -> String {
 }
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {
-    let all_have_errors =
-        fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
-    let problem = all_have_errors.then(|| "no outbox works; see the relay's log".into());
+    let outboxes = fleet.outboxes.select(None).outboxes;
+    // A rollout must not stop the older relays, which still deliver from that outbox.
+    let needs_upgrade =
+        outboxes.iter().any(|it| it.admin.as_ref().is_err_and(|it| it.needs_upgrade));
+    let unmigrated =
+        needs_upgrade.then(|| "an outbox needs \"outboxd migrate\"; see the relay's log".into());
+    let all_have_errors = outboxes.iter().all(|outbox| outbox.error().is_some());
+    let problem =
+        unmigrated.or(all_have_errors.then(|| "no outbox works; see the relay's log".into()));
     crate::readiness(problem, &*fleet.handlers, &(fleet.plugins)())
 }
 
@@ -98,7 +104,7 @@ impl Routes {
         let outbox = name.as_deref().and_then(|name| self.fleet.outboxes.get(name));
         let router = match &outbox {
             Some(outbox) if !lists_outboxes => {
-                let unavailable = |why: &String| {
+                let unavailable = |NotOpen { why, .. }: &NotOpen| {
                     OutboxError::unavailable(format!("outbox {}: {why}", outbox.name))
                 };
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;

@@ -37,7 +37,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
 pub use error::RequestError;
-pub use fleet::{FleetAdmin, Outbox, Outboxes};
+pub use fleet::{FleetAdmin, NotOpen, Outbox, Outboxes};
 pub use fleet_router::fleet_router;
 use guard::{Guard, check_request};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -70,11 +70,6 @@ pub struct RelayInfo {
 /// An extension of each request to a relay that runs with `--capture`.
 #[derive(Clone)]
 pub struct Capturing;
-
-/// An extension of each request to a relay that has generated its admin token. Browsers then log
-/// in with a link.
-#[derive(Clone)]
-pub struct GeneratedToken;
 
 /// The state that the request handlers of one outbox share.
 #[derive(Clone)]

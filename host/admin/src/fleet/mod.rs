@@ -12,7 +12,7 @@ use outboxd_brokers::Brokers;
 use outboxd_plugin::PluginInfo;
 use secrecy::SecretString;
 
-pub use self::outboxes::{Outbox, Outboxes};
+pub use self::outboxes::{NotOpen, Outbox, Outboxes};
 pub(crate) use self::outboxes::{OutboxStatus, SelectedOutboxes};
 use crate::RelayInfo;
 use crate::operations::format::sentence;

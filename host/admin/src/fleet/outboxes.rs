@@ -33,8 +33,15 @@ pub struct Outbox {
     pub table: String,
     /// Equal for the outboxes of one server. Empty for SQLite.
     pub server: String,
-    /// The state for this outbox's request handlers, or the reason why it is not open.
-    pub admin: Result<Admin, String>,
+    /// The state for this outbox's request handlers.
+    pub admin: Result<Admin, NotOpen>,
+}
+
+/// Why an outbox is not open.
+pub struct NotOpen {
+    pub why: String,
+    /// Whether it waits for `outboxd migrate`, so that only older relays deliver from it.
+    pub needs_upgrade: bool,
 }
 
 /// The current outboxes. Clones share the same registry.
@@ -196,7 +203,7 @@ impl Outbox {
     /// Fails if the outbox is not open, its database doesn't respond, or it belongs to another
     /// environment.
     fn admin_if_available(&self) -> Result<&Admin, String> {
-        let admin = self.admin.as_ref()?;
+        let admin = self.admin.as_ref().map_err(|closed| &closed.why)?;
         let is_database_available = admin.snapshot.load().answers();
         if !is_database_available {
             return Err("the database does not respond, or is read-only".into());
@@ -219,7 +226,7 @@ impl Outbox {
     pub(super) fn problems(&self) -> Vec<RelayProblem> {
         let mut problems = match &self.admin {
             Ok(admin) => problems::of_outbox(admin),
-            Err(why) => {
+            Err(NotOpen { why, .. }) => {
                 vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))]
             }
         };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_admin::portal::Portal;
-use outboxd_admin::{Admin, Outbox, Outboxes};
+use outboxd_admin::{Admin, NotOpen, Outbox, Outboxes};
 use outboxd_base::redact;
 use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
@@ -74,7 +74,8 @@ impl OutboxRunner {
         }
         // List the outbox in the metrics and the admin UI, without any figures yet.
         self.shared.metrics.set(name.clone(), None);
-        self.update_admin(&outbox, Err("it is being opened".into()));
+        let opening = NotOpen { why: "it is being opened".into(), needs_upgrade: false };
+        self.update_admin(&outbox, Err(opening));
         let unregister = || {
             self.outboxes.remove(&name);
             if let Some(portal) = &self.portal {
@@ -149,7 +150,7 @@ impl OutboxRunner {
                 warn!("cannot open the outbox: {why}; retrying");
             }
             logged_kind = Some(kind);
-            self.update_admin(outbox, Err(why));
+            self.update_admin(outbox, Err(NotOpen { why, needs_upgrade: error.needs_upgrade() }));
             // Shorten the delay by up to a quarter, so that outboxes don't all retry at once.
             let jittered = delay.mul_f64(1.0 - fastrand::f64() / 4.0);
             stop.run_until_cancelled(sleep(jittered)).await?;
@@ -269,7 +270,7 @@ impl OutboxRunner {
     }
 
     /// Gives the admin UI and the API this outbox's state, or the reason why it is not open.
-    fn update_admin(&self, outbox: &OutboxConfig, admin: Result<Admin, String>) {
+    fn update_admin(&self, outbox: &OutboxConfig, admin: Result<Admin, NotOpen>) {
         let name = outbox.name.clone();
         let database = canonical_name(&outbox.database);
         let table = outbox.table.clone();

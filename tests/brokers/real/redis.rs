@@ -153,6 +153,24 @@ fn by_default_a_long_stream_loses_only_what_every_group_has_acknowledged() {
 }
 
 #[test]
+fn a_full_server_takes_messages_only_once_its_stream_can_be_trimmed() {
+    let peer = TestBroker::start(Redis);
+    let cli = |command: &str| redis_cli(peer.port, command);
+    cli("XGROUP CREATE orders slow $ MKSTREAM");
+    cli("EVAL for\tn=1,1050000\tdo\tredis.call('xadd','orders','1-'..n,'a','1')end 0");
+    cli("CONFIG SET maxmemory 1");
+    let stage = Stage::sending_to(&peer.url(), "");
+    let id = stage.publish("orders", "{}");
+    let relay = stage.relay();
+
+    relay.wait_for_log("OOM");
+    assert_eq!(cli("XLEN orders"), "1050000");
+    cli("XGROUP SETID orders slow $");
+
+    stage.wait_until(&id, "delivered");
+}
+
+#[test]
 fn messages_follow_the_primary_among_the_servers() {
     let (primary, replica) = primary_and_replica();
     let stage = Stage::sending_to(&url(&[&replica, &primary]), "");

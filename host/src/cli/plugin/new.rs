@@ -9,7 +9,7 @@ use clap::ValueEnum as _;
 use outboxd_files::is_source;
 
 use super::args::Lang;
-use super::{new_source, templates};
+use super::{new_source, sdk, templates};
 use crate::cli::output;
 use outboxd_config::WrongSettings;
 
@@ -58,10 +58,12 @@ fn create_project(name: &str, lang: Lang) -> anyhow::Result<()> {
             .replace("{{setup}}", &setup)
             .replace("{{test}}", &test)
     };
-    create_folder(
-        Path::new(name),
-        templates::project(lang).into_iter().map(|(path, text)| (fill_in(path), fill_in(text))),
-    )?;
+    let project =
+        templates::project(lang).into_iter().map(|(path, text)| (fill_in(path), fill_in(text)));
+    // `go get` and editors need the SDK before the first build.
+    let sdk = templates::sdk(lang).into_iter();
+    let sdk = sdk.map(|(path, text)| (format!("{}/{path}", sdk::FOLDER), text.to_owned()));
+    create_folder(Path::new(name), project.chain(sdk))?;
     output::line(format!("created {name}/; its README.md explains the files. Next:"));
     if !setup.is_empty() {
         output::line(format!("  (cd {name} && {})", templates::setup(lang).join(" && ")));

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use super::args::Lang;
 use super::{new, templates};
 
-const FOLDER: &str = ".outboxd";
+pub(super) const FOLDER: &str = ".outboxd";
 
 pub fn sdk(lang: Lang) -> anyhow::Result<()> {
     let folder = Path::new(FOLDER);

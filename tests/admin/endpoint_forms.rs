@@ -68,7 +68,7 @@ async fn a_receipt_does_not_show_a_later_secret() {
 }
 
 #[tokio::test]
-async fn a_rotation_to_the_same_secret_says_so_and_a_second_one_needs_a_tick() {
+async fn a_rotation_to_the_same_secret_says_so_and_only_a_tick_ends_earlier_secrets() {
     let outbox = FanOutFixture::new();
     let id = outbox.add_endpoint("acme").await;
     let first = stored(&outbox, &id).await.secrets.remove(0);
@@ -78,12 +78,12 @@ async fn a_rotation_to_the_same_secret_says_so_and_a_second_one_needs_a_tick() {
 
     let same = rotate(&[("secret", &first)]).await;
     rotate(&[]).await;
-    let second = rotate(&[]).await;
+    rotate(&[]).await;
 
     assert!(same.texts("[name=secret] + .mistake")[0].starts_with("Nothing was changed"));
-    assert_eq!(second.texts("[name=force] + .mistake").len(), 1);
-    assert_eq!(stored(&outbox, &id).await.secrets[1], first);
-    assert_eq!(rotate(&[("force", "true")]).await.status, 303);
+    assert_eq!(stored(&outbox, &id).await.secrets[2], first);
+    rotate(&[("force", "true")]).await;
+    assert_eq!(stored(&outbox, &id).await.secrets.len(), 2);
 }
 
 #[tokio::test]

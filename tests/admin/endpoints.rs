@@ -135,7 +135,7 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
         ("/api/endpoints".into(), json!({ "tenant": "", "url": "https://a.example/" }), "tenant"),
         ("/api/endpoints".into(), json!({ "tenant": "a", "url": format!("ftp://{TOKEN}") }), "URL"),
         (own("update"), json!({}), "nothing to update"),
-        (own("update"), json!({ "url": "https://a.example/[secret]" }), "pass the full URL"),
+        (own("update"), json!({ "url": "https://a.example/[secret]" }), "pass the full value"),
         (own("update"), json!({ "topics": [] }), "topics"),
         (own("update"), json!({ "config": { "filter": { TOKEN: 1 } } }), "invalid endpoint filter"),
         (own("update"), json!({ "config": { "format": TOKEN } }), "use one of slack"),
@@ -236,21 +236,16 @@ async fn enabling_resends_only_that_endpoints_dead_letters() {
 }
 
 #[tokio::test]
-async fn the_api_rotates_during_a_grace_period_only_on_purpose() {
+async fn a_repeated_request_of_the_api_rotates_once() {
     let outbox = FanOutFixture::new();
     let id = outbox.add_endpoint("acme").await;
     let path = format!("/api/endpoints/{id}/rotate");
     let rotate = async |body| post_json(&outbox.admin, &path, body).await.status.as_u16();
     let own = json!({ "secret": "our-own-secret" });
 
-    assert_eq!(
-        [rotate(own.clone()).await, rotate(own).await, rotate(json!({})).await],
-        [200, 200, 409]
-    );
+    assert_eq!([rotate(own.clone()).await, rotate(own).await], [200, 200]);
 
     assert_eq!(outbox.audit_log().await.len(), 2, "one addition and one rotation");
-    assert_eq!(rotate(json!({ "force": true })).await, 200);
-    assert_eq!(rotate(json!({ "grace": "0s" })).await, 200);
 }
 
 /// Renders the pages of an endpoint whose tenant, URL, topics, reason and last error contain

@@ -95,7 +95,8 @@ forward! {
     OutboxDeploys {
         plugin_pauses() -> Vec<PluginPause>;
         change_pauses(required: Option<&PluginPause>, changes: &[PauseChange]) -> bool;
-        proofs() -> Vec<String>;
+        missing_privileges(feature: outboxd_store::Feature) -> Option<String>;
+        proofs() -> Vec<(String, String)>;
         add_proof(plugin: &str, id: &str) -> ();
         loaded_plugins(environment: &str) -> Vec<String>;
         add_loaded_plugin(environment: &str, plugin: &str) -> ();

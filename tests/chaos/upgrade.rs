@@ -1,4 +1,4 @@
-//! An upgrade from 0.7.0, whose relay has calls in flight while producers keep publishing.
+//! Upgrades from 0.7.0 and 0.8.0, whose relay has calls in flight while producers keep publishing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -31,28 +31,53 @@ const QUICK_RESPONSE: Duration = Duration::from_millis(20);
 /// Keeps calls in flight during the migration, and is shorter than their timeout.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
-#[test]
-fn each_message_arrives_once_and_in_order_on_postgres() {
-    upgrade(TestPostgres::shared().database());
+#[derive(Clone, Copy, PartialEq)]
+enum Release {
+    /// Its relay stops at the migration.
+    V0_7,
+    /// Its relay keeps delivering, also beside new ones.
+    V0_8,
 }
 
-#[test]
-fn each_message_arrives_once_and_in_order_on_mysql() {
-    upgrade(TestMySql::shared().database());
+macro_rules! from_each_release {
+    ($($module:ident: $release:expr,)*) => {$(
+        mod $module {
+            use super::*;
+
+            #[test]
+            fn each_message_arrives_once_and_in_order_on_postgres() {
+                upgrade($release, TestPostgres::shared().database());
+            }
+
+            #[test]
+            fn each_message_arrives_once_and_in_order_on_mysql() {
+                upgrade($release, TestMySql::shared().database());
+            }
+
+            #[test]
+            fn each_message_arrives_once_and_in_order_on_sqlite() {
+                let folder = TempDir::new().unwrap();
+                upgrade($release, format!("sqlite:{}", folder.path().join("shop.db").display()));
+            }
+
+            #[test]
+            fn a_project_of_its_init_works_unchanged() {
+                upgrade_project($release);
+            }
+        }
+    )*};
 }
 
-#[test]
-fn each_message_arrives_once_and_in_order_on_sqlite() {
-    let folder = TempDir::new().unwrap();
-    upgrade(format!("sqlite:{}", folder.path().join("shop.db").display()));
+from_each_release! {
+    from_0_7: Release::V0_7,
+    from_0_8: Release::V0_8,
 }
 
-#[test]
-fn a_project_of_the_released_init_works_unchanged() {
+fn upgrade_project(release: Release) {
     let _exclusive = run_exclusively();
     let folder = TempDir::new().unwrap();
     let project = folder.path();
-    let old = released();
+    let old = release.binary();
     run(&old, project, &["init"]);
     let handler = "import { log } from 'outboxd'; export function handle() { log('Built!'); }";
     fs::write(project.join("built.js"), handler).unwrap();
@@ -70,18 +95,19 @@ fn a_project_of_the_released_init_works_unchanged() {
     assert_eq!(sql::number(&database, "select count(*) from outbox where state = 'delivered'"), 3);
 }
 
-fn upgrade(database: String) {
+fn upgrade(release: Release, database: String) {
     let _exclusive = run_exclusively();
     let target = Target::start();
-    let stage = released_outbox(database, &target.receiver);
+    let stage = released_outbox(release, database, &target.receiver);
     let producers = TOPICS.map(|topic| Producer::start(&stage.database, topic));
     let old_arguments = ["run", "--plugins", "old", "--admin", "127.0.0.1:0"];
-    let old_relay = stage.spawn(command(&released(), stage.path(), &old_arguments));
+    let old_relay = stage.spawn(command(&release.binary(), stage.path(), &old_arguments));
     target.wait_on_each_topic("a call of the old relay", |request| sender(request) == "old");
 
     let slow_since = Instant::now();
     target.is_slow.store(true, Ordering::SeqCst);
     target.wait_on_each_topic("a call in flight", |request| request.at > slow_since);
+    stage.endpoint_keys(&["endpoints.key"]);
     stage.outboxd(&["migrate"]).ok();
     target.is_slow.store(false, Ordering::SeqCst);
     let published_before = producers.each_ref().map(Producer::published);
@@ -92,9 +118,24 @@ fn upgrade(database: String) {
         producer.wait_until_published(before + rounds);
     }
     let doctor = stage.outboxd(&["doctor", "--admin", &old_relay.admin()]).stdout;
-    assert!(doctor.contains("is too old for this outbox") && !doctor.contains("adopt"), "{doctor}");
+    assert_eq!(doctor.contains("is too old for this outbox"), release == Release::V0_7, "{doctor}");
+    assert!(!doctor.contains("adopt"), "{doctor}");
     let _new_relays = [stage.relay(), stage.relay()];
     target.wait_on_each_topic("a call of a new relay", |request| sender(request) == "new");
+    if release == Release::V0_8 {
+        // It also starts again, and works with the secrets that the new binary has rotated.
+        old_relay.terminate();
+        for endpoint in stage.outboxd(&["endpoints", "list", "--json"]).ok().split('"') {
+            if endpoint.starts_with("ep_") {
+                stage.outboxd(&["endpoints", "rotate", endpoint]).ok();
+            }
+        }
+        let since = Instant::now();
+        let restarted = stage.spawn(command(&release.binary(), stage.path(), &old_arguments));
+        let is_old = |request: &Received| request.at > since && sender(request) == "old";
+        target.wait_on_each_topic("a call of the old relay beside new ones", is_old);
+        restarted.terminate();
+    }
     let published = producers.map(Producer::stop);
     let unfinished = "select count(*) from outbox where state not in ('delivered', 'dead')";
     let is_drained = wait_for(PATIENCE, || sql::number(&stage.database, unfinished) == 0);
@@ -109,7 +150,7 @@ fn upgrade(database: String) {
         let mut numbers: Vec<_> = requests.iter().map(number).collect();
         numbers.sort_unstable();
         assert_eq!(numbers, Vec::from_iter(0..count), "each message of {topic} arrives once");
-        if matches!(topic, "ordered" | "webhooks") {
+        if release == Release::V0_7 && matches!(topic, "ordered" | "webhooks") {
             let taken: Vec<_> = (requests.iter().filter(|request| sender(request) == "old"))
                 .map(number)
                 .filter(|&number| number > before)
@@ -130,16 +171,23 @@ fn upgrade(database: String) {
     }
 }
 
-fn released() -> PathBuf {
-    tool("outboxd-0.7.0").join("outboxd")
+impl Release {
+    fn binary(self) -> PathBuf {
+        tool(if self == Release::V0_7 { "outboxd-0.7.0" } else { "outboxd-0.8.0" }).join("outboxd")
+    }
 }
 
-/// Has 0.7.0 create the outbox and an endpoint. Its relay gets the plugin folder `old`, which
+/// Has the release create the outbox and an endpoint. Its relay gets the plugin folder `old`, which
 /// differs only in a header.
-fn released_outbox(database: String, receiver: &Receiver) -> Stage {
+fn released_outbox(release: Release, database: String, receiver: &Receiver) -> Stage {
     let mut stage = Stage::sqlite();
     stage.database = database;
     stage.configure("");
+    match release {
+        // It doesn't know that setting.
+        Release::V0_7 => stage.replace_setting("endpoint_keys = []\n", ""),
+        Release::V0_8 => stage.endpoint_keys(&["endpoints.key"]),
+    }
     for (folder, sender) in [(stage.path().join("old"), "old"), (stage.plugins(), "new")] {
         fs::create_dir_all(&folder).unwrap();
         for topic in TOPICS {
@@ -157,7 +205,7 @@ fn released_outbox(database: String, receiver: &Receiver) -> Stage {
             fs::write(folder.join(format!("{topic}.toml")), manifest).unwrap();
         }
     }
-    let old = released();
+    let old = release.binary();
     run(&old, stage.path(), &["migrate"]);
     fs::write(stage.path().join("secret"), SECRET).unwrap();
     for key in 0..KEYS {

@@ -125,7 +125,10 @@ impl Shop {
     /// Returns the new secret.
     fn rotate(&self, customer: &Customer, grace: Duration) -> String {
         let secret = new_endpoint_secret();
-        self.change(customer, EndpointChange::Rotate { secret: secret.clone(), grace });
+        self.change(
+            customer,
+            EndpointChange::Rotate { secret: secret.clone(), grace, force: false },
+        );
         secret
     }
 
@@ -349,17 +352,15 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
 }
 
 #[test]
-fn a_repeated_rotation_needs_force_and_works_without_an_audit_log() {
+fn a_rotation_works_without_an_audit_log() {
     let stage = Stage::any();
     let added = stage.outboxd(&["endpoints", "add", "acme", "https://a.example/", "--json"]).ok();
     let added: serde_json::Value = serde_json::from_str(&added).unwrap();
     let command = ["endpoints", "rotate", added["id"].as_str().unwrap()];
-    stage.outboxd(&command).ok();
-
-    assert!(stage.outboxd(&command).fails(1).contains("already rotated"));
-
     outboxd_test_support::sql::execute(&stage.database, "drop table outbox_interventions");
-    let forced = stage.outboxd(&[&command[..], &["--force"]].concat());
-    assert!(forced.stderr.contains("missing from the audit log"), "{}", forced.stderr);
-    assert!(forced.ok().contains("whsec_"));
+
+    let rotated = stage.outboxd(&command);
+
+    assert!(rotated.stderr.contains("missing from the audit log"), "{}", rotated.stderr);
+    assert!(rotated.ok().contains("whsec_"));
 }

@@ -28,7 +28,7 @@ fn use_defaults(stage: &Stage, more: &str) {
     fs::write(
         stage.config(),
         format!(
-            "database = {database:?}\nplugins = {plugins:?}\nadmin = \"off\"\n{sandbox}\n{more}"
+            "database = {database:?}\nplugins = {plugins:?}\nadmin = \"off\"\nendpoint_keys = []\n{sandbox}\n{more}"
         ),
     )
     .unwrap();

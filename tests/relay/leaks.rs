@@ -131,10 +131,7 @@ fn a_new_origin_needs_the_headers_again() {
         "https://a.example:8443",
         "https://a.example.org?a",
     ] {
-        assert!(
-            update(url).stderr.contains("enter the headers again, or remove them: authorization"),
-            "{url}"
-        );
+        assert!(update(url).stderr.contains("enter the headers again, or remove them"), "{url}");
     }
     update("https://A.example/moved").ok();
     update("https://b.example --header authorization=b").ok();

@@ -1,5 +1,6 @@
 //! Relays and commands on an outbox whose schema is older or newer than the binary's.
 
+use outboxd_test_support::http::wait_until;
 use outboxd_test_support::sql;
 use outboxd_test_support::stage::Stage;
 
@@ -36,7 +37,7 @@ fn a_relay_waits_for_migrate_and_then_delivers(stage: Stage) {
 
     relay.wait_for_log(ADVICE);
     assert_eq!(attempted(&stage), 0);
-    assert!(stage.outboxd(&["migrate"]).ok().contains("from version 8 to version 9"));
+    assert!(stage.outboxd(&["migrate"]).ok().contains("from version 8 to version 10"));
     stage.wait_until(&id, "delivered");
 }
 
@@ -45,13 +46,13 @@ fn a_running_relay_stops_claiming_at_a_newer_schema(stage: Stage) {
     let relay = stage.relay();
     stage.wait_until(&stage.publish("verbs", "{}"), "delivered");
 
-    set_version(&stage, 10);
+    set_version(&stage, 11);
 
-    relay.wait_for_log("has schema version 10");
+    relay.wait_for_log("has schema version 11");
     let id = stage.publish("verbs", "{}");
     relay.wait_for_log("claiming");
     assert_eq!(attempted(&stage), 1);
-    set_version(&stage, 9);
+    set_version(&stage, 10);
     stage.wait_until(&id, "delivered");
 }
 
@@ -69,15 +70,17 @@ fn of_several_outboxes_only_the_older_one_waits() {
     ));
     stage.replace_setting(&format!("database = {:?}\nplugins", stage.database), "plugins");
 
-    let relay = stage.relay();
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
     relay.wait_for_log(ADVICE);
     stage.wait_until(&other, "delivered");
+    wait_until(&relay.health(), "/readyz", "an outbox needs");
     let listed = stage.outboxd(&["ls"]);
     assert!(listed.stderr.contains("old is left out") && listed.stderr.contains(ADVICE));
     assert_eq!(version(&old), 8);
     stage.outboxd(&["migrate"]).ok();
     old.wait_until(&waiting, "delivered");
+    wait_until(&relay.health(), "/readyz", "HTTP/1.1 200");
 }
 
 #[test]
@@ -127,7 +130,7 @@ fn migrate_upgrades_nothing_that_the_new_relay_would_refuse() {
     std::fs::remove_dir_all(stage.plugins()).unwrap();
 
     stage.outboxd(&["migrate", "--enable-features"]).ok();
-    assert_eq!(version(&stage), 9);
+    assert_eq!(version(&stage), 10);
     assert!(!stage.plugins().exists());
 }
 
@@ -139,7 +142,7 @@ fn migrate_upgrades_with_an_empty_plugin_folder() {
 
     stage.outboxd(&["migrate"]).ok();
 
-    assert_eq!(version(&stage), 9);
+    assert_eq!(version(&stage), 10);
 }
 
 #[test]

@@ -168,8 +168,7 @@ impl Outbox {
         }
         if schema >= 9 {
             fs::write(stage.path().join("endpoints.key"), ENDPOINT_KEY).unwrap();
-            let keys = "endpoint_keys = [{ file = 'endpoints.key' }]\n[relay]";
-            stage.replace_setting("[relay]", keys);
+            stage.endpoint_keys(&["endpoints.key"]);
         }
         for since in 4..=schema {
             let manifests = fs::read_dir(folder.join(format!("plugins/since-{since}")));

@@ -175,14 +175,14 @@ async fn an_outbox_whose_tables_were_emptied_keeps_every_feature(store: TestStor
     store.replace("a", draft(TOPIC), None).await.unwrap();
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [1, 0, 0]);
     store.admin.add_endpoint(&endpoint()).await.unwrap();
-    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
     assert_eq!(repaired(&store.options).await, "");
     assert_eq!(store.execute("delete from outbox_versions where works_with = 9").await.unwrap(), 1);
 }
 
 async fn a_newer_versions_damage_is_left_to_the_newer_binary(store: TestStore) {
     store
-        .execute("insert into outbox_versions (version, works_with) values (10, 9)")
+        .execute("insert into outbox_versions (version, works_with) values (11, 10)")
         .await
         .unwrap();
     assert_eq!(repair(&store.options).await.unwrap(), None);

@@ -20,8 +20,8 @@ on_every_database! {
 }
 
 async fn a_second_migration_has_nothing_to_do(store: TestStore) {
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
-    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
+    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
 }
 
 async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
@@ -42,8 +42,8 @@ async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
     }
 
     from.sort_unstable();
-    assert_eq!(from, [0, 9, 9, 9, 9, 9, 9, 9, 9, 9]);
-    assert_eq!(check_version(&options).await.unwrap().from, 9);
+    assert_eq!(from, [0, 10, 10, 10, 10, 10, 10, 10, 10, 10]);
+    assert_eq!(check_version(&options).await.unwrap().from, 10);
 }
 
 async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: TestStore) {
@@ -58,18 +58,18 @@ async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: Tes
     ] {
         let text = error.to_string();
         assert!(error.is_broken(), "{text}");
-        assert!(text.contains("version 42") && text.contains("supports schema 9:"), "{text}");
+        assert!(text.contains("version 42") && text.contains("supports schema 10:"), "{text}");
     }
 }
 
 async fn a_newer_schema_that_works_with_this_binary_is_accepted(store: TestStore) {
     store
-        .execute("insert into outbox_versions (version, works_with) values (10, 9)")
+        .execute("insert into outbox_versions (version, works_with) values (11, 10)")
         .await
         .unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
-    assert_eq!(check_version(&store.options).await.unwrap().from, 10);
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 11, to: 11 });
+    assert_eq!(check_version(&store.options).await.unwrap().from, 11);
 }
 
 async fn invalid_rows_are_rejected_on_insert(store: TestStore) {
@@ -166,7 +166,7 @@ async fn assert_works_after_upgrade_from_2(store: TestStore) {
     let before = store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
 
-    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 9 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 10 });
 
     store.settle_one(&before[0], outboxd_core::Transition::Delivered).await;
     let claims = store.claim_by_key(9, outboxd_core::Order::Limited { per_key: 2 }).await;
@@ -197,7 +197,7 @@ async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
         sqlx::query(then).execute(&mut *relay).await.expect("the migration lets go");
 
         relay.commit().await.unwrap();
-        assert_eq!(migrating.await.expect("it goes on"), Migrated { from: 2, to: 9 });
+        assert_eq!(migrating.await.expect("it goes on"), Migrated { from: 2, to: 10 });
         back_to_version_2(&store).await;
     }
 }
@@ -228,7 +228,7 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
 
     assert!(!migrating.is_finished());
     reader.commit().await.unwrap();
-    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 9 });
+    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 10 });
 }
 
 /// An index on `head` would be written every time that a key moves to its next message.
@@ -257,7 +257,7 @@ async fn a_migration_reuses_an_index_that_was_created_beforehand() {
     let mut connection = store.postgres_connection().await;
     let before: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
 
-    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 9 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 10 });
 
     let after: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
     assert_eq!(after, before);
@@ -276,7 +276,7 @@ async fn the_printed_migrations_create_the_table() {
         .await
         .unwrap();
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 10, to: 10 });
     let store = TestStore::sqlite().await;
     let table = outboxd_store::TableName::parse("printed").unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
@@ -285,7 +285,7 @@ async fn the_printed_migrations_create_the_table() {
         .execute(&mut store.sqlite_connection().await)
         .await
         .unwrap();
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 10, to: 10 });
 }
 
 #[tokio::test]
@@ -306,7 +306,7 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
         .await
         .unwrap();
 
-    assert_eq!(upgrade(&store.options).await, Migrated { from: 1, to: 9 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 1, to: 10 });
 
     let new = store.publish_one(keyed()).await;
     for id in [old[0], old[1], new] {

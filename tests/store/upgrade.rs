@@ -14,6 +14,7 @@ use crate::limits_race::wait_until_one_waits_for_a_lock;
 
 on_every_database! {
     an_upgrade_turns_on_every_feature_and_shuts_out_older_binaries
+    an_upgrade_from_schema_9_lets_its_relays_continue
     a_relay_leaves_an_older_outbox_as_it_is
     the_stamp_that_stops_running_relays_is_hidden_and_outlasts_others
     an_export_that_runs_twice_leaves_nothing_to_repair
@@ -57,7 +58,7 @@ async fn count(store: &TestStore, select: &str) -> usize {
 
 /// Checks that the last upgrade is complete.
 pub async fn assert_upgraded(store: &TestStore) {
-    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
     assert_eq!(count(store, "select 'row' from outbox_versions where works_with = 9").await, 1);
     assert_eq!(count(store, STAMPS).await, 1);
     let mut findings = examine(&store.options, Duration::MAX).await.unwrap();
@@ -77,13 +78,27 @@ async fn an_upgrade_turns_on_every_feature_and_shuts_out_older_binaries(store: T
     store.publish_one(draft(TOPIC).key("k")).await;
     back_to_version_5(&store).await;
 
-    assert_eq!(upgrade(&store.options).await, Migrated { from: 5, to: 9 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 5, to: 10 });
     repair(&store.options).await.unwrap();
 
     assert_upgraded(&store).await;
     assert_eq!(store.cancel(TOPIC, "k").await.unwrap(), [1, 0, 0]);
     store.replace("k", draft(TOPIC), None).await.unwrap();
     add(&store, "acme").await;
+}
+
+async fn an_upgrade_from_schema_9_lets_its_relays_continue(store: TestStore) {
+    if !store.is_mysql() && !store.is_postgres() {
+        store.execute("drop trigger outbox_on_endpoint_call").await.unwrap();
+    }
+    store.execute("alter table outbox_endpoints drop column older_secrets").await.unwrap();
+    set_version(&store, 9).await;
+
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 9, to: 10 });
+
+    assert_eq!(count(&store, "select 'row' from outbox_versions where works_with > 9").await, 0);
+    assert_eq!(count(&store, STAMPS).await, 0);
+    assert_eq!(repair(&store.options).await.unwrap(), None);
 }
 
 async fn a_relay_leaves_an_older_outbox_as_it_is(store: TestStore) {
@@ -124,8 +139,8 @@ async fn an_export_that_runs_twice_leaves_nothing_to_repair(store: TestStore) {
         if is_sqlite {
             // Its export adds these columns, and so runs only once.
             store.execute("drop trigger outbox_on_endpoint_call").await.unwrap();
-            for column in ["config", "notified_failing_since", "sealed", "sealed_key", "is_sealed"]
-            {
+            let columns = "config notified_failing_since sealed sealed_key is_sealed older_secrets";
+            for column in columns.split(' ') {
                 let drop = format!("alter table outbox_endpoints drop column {column}");
                 store.execute(&drop).await.unwrap();
             }

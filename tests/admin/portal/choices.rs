@@ -168,18 +168,18 @@ fn a_form_takes_effect_once_and_only_its_browser_sees_the_secret() {
 }
 
 #[test]
-fn a_second_rotation_must_say_that_it_ends_the_old_secrets() {
+fn a_second_rotation_ends_the_old_secrets_only_if_it_says_so() {
     let portal = Fixture::new();
     let rotate = portal.add("acme") + "/rotate";
     portal.post("acme", &rotate, json!({}));
 
-    let again = portal.post("acme", &rotate, json!({}));
-    let forced = portal.post("acme", &rotate, json!({ "expire_now": true }));
+    for (body, signatures) in [(json!({}), 3), (json!({ "expire_now": true }), 1)] {
+        let rotated = portal.post("acme", &rotate, body);
+        portal.publish("acme", json!({}));
+        portal.deliver();
 
-    assert_eq!(again.status, 409);
-    portal.publish("acme", json!({}));
-    portal.deliver();
-    let request = &portal.receiver.received()[0];
-    request.verify(forced.json()["secret"].as_str().unwrap()).unwrap();
-    assert!(!request.header("webhook-signature").unwrap().contains(' '));
+        let request = portal.receiver.received().pop().unwrap();
+        request.verify(rotated.json()["secret"].as_str().unwrap()).unwrap();
+        assert_eq!(request.header("webhook-signature").unwrap().split(' ').count(), signatures);
+    }
 }

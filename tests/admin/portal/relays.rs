@@ -73,7 +73,7 @@ fn a_reload_replaces_the_keys() {
     let new = sign("HS256", &claims(URL, "acme", json!({})), &new_key);
     wait_for_status(&address, &new, 401);
 
-    stage.replace_setting("keys = [", "keys = [{ file = 'new.key' }, ");
+    stage.replace_setting("\nkeys = [", "\nkeys = [{ file = 'new.key' }, ");
     relay.signal(SIGHUP);
     wait_for_status(&address, &new, 200);
     wait_for_status(&address, &writer("acme"), 200);
@@ -81,6 +81,18 @@ fn a_reload_replaces_the_keys() {
     stage.replace_setting("portal.key", "new.key");
     relay.signal(SIGHUP);
     wait_for_status(&address, &writer("acme"), 401);
+}
+
+#[test]
+fn a_key_with_trailing_spaces_verifies_whether_or_not_the_application_trims_it() {
+    let stage = stage_with_portal(Stage::sqlite());
+    let padded = format!("{KEY}  ");
+    std::fs::write(stage.path().join("portal.key"), format!("{padded}\n")).unwrap();
+    let (_relay, address) = start(&stage);
+
+    for key in [KEY, &padded] {
+        wait_for_status(&address, &sign("HS256", &claims(URL, "acme", json!({})), key), 200);
+    }
 }
 
 #[test]

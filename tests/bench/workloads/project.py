@@ -43,11 +43,11 @@ class Project:
         for tenant in range(TENANTS):
             self.outboxd("endpoints", "add", f"k{tenant}", f"{self.target}/k{tenant}")
 
-    def configure(self, url: str, manifests: dict[str, str], settings: str = "") -> None:
+    def configure(self, url: str, manifests: dict[str, str], settings: str = "", keys: str = "[]") -> None:
         """`manifests` has the keys of each plugin. The plugin `script` is a JavaScript source file."""
         (self.folder / "outboxd.toml").write_text(
             f'database = "{url}"\nadmin = "off"\n{self.defaults}\nsandbox.private_networks = ["127.0.0.0/8"]\n'
-            f'secrets.KEY.file = "key"\n{settings}\n'
+            f'secrets.KEY.file = "key"\nendpoint_keys = {keys}\n{settings}\n'
         )
         plugins = self.folder / "plugins"
         shutil.rmtree(plugins, ignore_errors=True)

@@ -136,6 +136,7 @@ impl Day {
             .unwrap()
             .replace("sqlite:outbox.db", &stage.database)
             .replace("127.0.0.1:8787", "127.0.0.1:0");
+        config.insert_str(0, "endpoint_keys = []\n");
         config += "[sandbox]\nprivate_networks = ['127.0.0.0/8']\n";
         if let Some(url) = target.broker_url() {
             config += &format!("[brokers.events]\nurl = '{url}'\ntls = false\n");

@@ -57,7 +57,7 @@ impl Project {
         let Project { stage, steady, unsteady, metered, .. } = &project;
         let config = format!(
             "database = {database:?}\nplugins = 'plugins'\nadmin = '127.0.0.1:0'\n\
-             sandbox.private_networks = ['127.0.0.0/8']\n"
+             endpoint_keys = []\nsandbox.private_networks = ['127.0.0.0/8']\n"
         );
         fs::write(stage.config(), config).expect("written");
 

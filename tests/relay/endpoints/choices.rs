@@ -311,3 +311,24 @@ fn a_broken_catalog_is_named_and_a_running_relay_loads_a_changed_one() {
         shop.bodies("/").contains(&json!({ "text": "? has paid 7" }))
     }));
 }
+
+#[test]
+fn an_imported_format_may_be_in_capitals_and_doctor_finds_a_misspelled_field() {
+    let shop = Shop::with_catalog(Stage::any(), "");
+    shop.add_configured(
+        "/chat",
+        json!({ "format": "SLACK", "filter": { "payload.region": "eu" } }),
+    );
+    let typo = shop.add_configured("/typo", json!({ "filter": { "payload.regoin": "eu" } }));
+    shop.publish_orders(&[json!({ "order": 7, "region": "eu", "buyer": { "name": "Ann" } })]);
+
+    shop.run_once();
+
+    assert_eq!(shop.bodies("/chat"), [json!({ "text": "Ann paid order 7" })]);
+    let report = shop.stage.outboxd(&["doctor"]).stdout;
+    let lines = Vec::from_iter(report.lines().filter(|line| line.contains("payload.")));
+    assert!(
+        matches!(lines[..], [it] if it.contains("regoin") && it.contains(&typo.id)),
+        "{report}"
+    );
+}

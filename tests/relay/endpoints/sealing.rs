@@ -123,3 +123,22 @@ fn a_key_is_never_overwritten_and_unsealing_makes_it_unnecessary() {
     shop.run_once();
     assert_eq!(shop.at(PATH)[0].verify(&acme.secret), Ok(()));
 }
+
+#[test]
+fn secrets_are_stored_unencrypted_only_on_purpose_or_outside_production() {
+    let shop = Shop::open(Stage::any(), "");
+    let add = ["endpoints", "add", "acme", "https://a.example/"];
+    shop.stage.replace_setting("endpoint_keys = []\n", "");
+
+    for command in [&add[..], &["plugin", "check", "plugins"]] {
+        let refused = shop.stage.outboxd(command);
+        let said = format!("{}{}", refused.stdout, refused.stderr);
+        assert!(!refused.status.success() && said.contains("need endpoint_keys"), "{said}");
+    }
+    assert_eq!(plain_count(&shop), 0);
+
+    shop.stage.replace_setting("[relay]", "environment = 'development'\n[relay]");
+    shop.outboxd("plugin check plugins");
+    shop.stage.outboxd(&add).ok();
+    assert_eq!(plain_count(&shop), 1);
+}

@@ -28,7 +28,9 @@ on_every_store! {
     each_outage_has_one_notice
     an_update_changes_only_what_is_given
     only_an_attempt_reads_secrets_and_header_values
-    the_previous_secret_signs_until_its_grace_period_ends
+    each_old_secret_signs_until_its_grace_period_ends
+    at_most_ten_old_secrets_sign
+    headers_do_not_follow_a_url_to_another_server
     disabling_enabling_and_deleting_can_be_repeated
     tenants_are_compared_exactly
     a_result_for_an_earlier_url_or_state_has_no_effect
@@ -131,7 +133,7 @@ async fn only_an_attempt_reads_secrets_and_header_values(store: TestStore) {
     );
 }
 
-async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore) {
+async fn each_old_secret_signs_until_its_grace_period_ends(store: TestStore) {
     for by in By::all(&store) {
         let new = new_endpoint("acme");
         let [second, third, fourth] = [(); 3].map(|()| new_endpoint_secret());
@@ -140,10 +142,10 @@ async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore)
             (&second, HOUR, vec![&second, &new.secret]),
             // A retry of the same rotation.
             (&second, HOUR, vec![&second, &new.secret]),
-            (&third, HOUR, vec![&third, &second]),
+            (&third, HOUR, vec![&third, &second, &new.secret]),
             (&fourth, Duration::ZERO, vec![&fourth]),
         ] {
-            let rotate = EndpointChange::Rotate { secret: secret.clone(), grace };
+            let rotate = EndpointChange::Rotate { secret: secret.clone(), grace, force: false };
 
             assert_eq!(by.change(&store, "acme", &id, &rotate).await, Ok(true));
 
@@ -154,6 +156,61 @@ async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore)
                 ends_at_ms.map_or(0, |at_ms| (at_ms - found.now_ms + 300_000) / 600_000 * 10);
             assert_eq!(left_minutes as u64, grace.as_secs() / 60);
         }
+    }
+}
+
+async fn at_most_ten_old_secrets_sign(store: TestStore) {
+    let rotate =
+        |grace, force| EndpointChange::Rotate { secret: new_endpoint_secret(), grace, force };
+    for by in By::all(&store) {
+        let id = add(&store, "acme").await;
+        let signing = async || target(&store, &id).await.secrets.len();
+        // These have expired, and so don't count.
+        for _ in 0..12 {
+            let brief = rotate(Duration::from_millis(1), false);
+            by.change(&store, "acme", &id, &brief).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        for _ in 0..10 {
+            by.change(&store, "acme", &id, &rotate(HOUR, false)).await.unwrap();
+        }
+
+        let refused = by.change(&store, "acme", &id, &rotate(HOUR, false)).await;
+
+        assert_eq!((refused, signing().await), (Err(rules::TOO_MANY_SECRETS.into()), 11));
+        By::Operator.change(&store, "acme", &id, &rotate(HOUR, true)).await.unwrap();
+        assert_eq!(signing().await, 2);
+    }
+}
+
+async fn headers_do_not_follow_a_url_to_another_server(store: TestStore) {
+    let headers = BTreeMap::from([("authorization".to_owned(), "hunter2".to_owned())]);
+    for by in By::all(&store) {
+        let new = NewEndpoint { headers: headers.clone(), ..new_endpoint("acme") };
+        let id = by.add(&store, &new).await.unwrap();
+        let change = async |url: &str, headers| {
+            let update = EndpointChange::Update {
+                url: Some(url.into()),
+                topics: None,
+                headers,
+                config: None,
+            };
+            by.change(&store, "acme", &id, &update).await
+        };
+
+        for url in
+            ["https://acme.example.org/hooks", "http://acme.example/", "https://acme.example:1"]
+        {
+            assert_eq!(change(url, None).await, Err(rules::MOVES_HEADERS.into()), "{by:?} {url}");
+        }
+        for url in
+            ["https://ACME.example", "https://acme.example?a=http://b/", "https://acme.example/b"]
+        {
+            assert_eq!(change(url, None).await, Ok(true), "{by:?} {url}");
+        }
+        assert_eq!(change("https://one.example", Some(headers.clone())).await, Ok(true));
+        assert_eq!(change("https://two.example", Some(BTreeMap::new())).await, Ok(true));
+        assert_eq!(change("https://three.example", None).await, Ok(true));
     }
 }
 
@@ -385,7 +442,8 @@ async fn an_application_cannot_reach_another_tenants_endpoint(store: TestStore) 
     let outbox = Outbox::of(store.options.table.clone());
     let id = add(&store, "acme").await;
     let before = target(&store, &id).await.endpoint;
-    let rotate = EndpointChange::Rotate { secret: new_endpoint_secret(), grace: HOUR };
+    let rotate =
+        EndpointChange::Rotate { secret: new_endpoint_secret(), grace: HOUR, force: false };
 
     for tenant in ["ACME", "acme "] {
         for change in [

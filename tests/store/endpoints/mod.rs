@@ -97,7 +97,7 @@ impl By {
                     .fold(topics.iter().fold(settings, Settings::topics), Settings::headers);
                 tenant.update(open, id, settings).await
             }
-            EndpointChange::Rotate { secret, grace } =>
+            EndpointChange::Rotate { secret, grace, .. } =>
                 tenant.rotate(open, id, *grace, Some(secret)).await.map(drop),
             EndpointChange::Disable { reason } => tenant.disable(open, id, reason).await,
             EndpointChange::Enable => tenant.enable(open, id).await,

@@ -115,7 +115,11 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
                 headers: None,
                 config: None,
             },
-            EndpointChange::Rotate { secret: new_endpoint("acme").secret, grace: Duration::ZERO },
+            EndpointChange::Rotate {
+                secret: new_endpoint("acme").secret,
+                grace: Duration::ZERO,
+                force: false,
+            },
             EndpointChange::Disable { reason: "manual".into() },
             EndpointChange::Delete,
         ] {

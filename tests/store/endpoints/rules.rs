@@ -102,6 +102,8 @@ fn cases() -> [(&'static str, Value, Value); 5] {
             json!([
                 "",
                 "whsec_",
+                "whsec_not base64!",
+                format!("whsec_{}", secret(24)),
                 "7 bytes",
                 "x".repeat(256),
                 " leading space",
@@ -244,6 +246,7 @@ async fn a_change_is_checked_too(store: TestStore) {
         (
             rotate,
             EndpointChange::Rotate {
+                force: false,
                 secret: secret(24),
                 grace: Duration::from_secs(31 * 24 * 3600),
             },

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use outboxd_client::Outbox;
-use outboxd_core::endpoint_rules::{MASK, STRAY_MASK};
+use outboxd_core::endpoint_rules::{MASK, MOVES_HEADERS, STRAY_MASK};
 use outboxd_fakes::Unaudited as _;
 use outboxd_store::{
     EndpointChange, EndpointKeys, EndpointTarget, NewEndpoint, OutboxAdmin, Sealing, Store,
@@ -26,6 +26,7 @@ on_every_database! {
     sealing_during_rotations_loses_no_secret
     a_ciphertext_opens_only_with_its_key_and_for_its_endpoint
     a_key_is_changed_by_resealing_and_removed_by_unsealing
+    an_endpoint_whose_key_is_lost_is_repaired_by_replacing_every_value
 }
 
 /// The store of a relay that has keys. The test's own store has none.
@@ -61,7 +62,7 @@ fn with_credentials() -> NewEndpoint {
 }
 
 fn rotate(secret: &str, grace: Duration) -> EndpointChange {
-    EndpointChange::Rotate { secret: secret.into(), grace }
+    EndpointChange::Rotate { secret: secret.into(), grace, force: false }
 }
 
 fn update(url: Option<&str>, headers: Option<BTreeMap<String, String>>) -> EndpointChange {
@@ -79,7 +80,7 @@ async fn by_routine(store: &TestStore, id: &str, change: &EndpointChange) {
 
 async fn has_plain_value(store: &TestStore, id: &str) -> bool {
     let select = format!(
-        "select url, headers, secret, previous_secret, sealed from outbox_endpoints where id = '{id}'"
+        "select url, headers, secret, previous_secret, older_secrets, sealed from outbox_endpoints where id = '{id}'"
     );
     lines(&store.options.url, &select).await.unwrap()[0].contains("canary")
 }
@@ -131,6 +132,10 @@ async fn posting_back_the_masks_keeps_the_values_and_a_stray_mask_is_refused(sto
         let by_store = relay.0.change_endpoint(&id, &stray).await.unwrap_err().to_string();
         assert_eq!([by_routine, by_store], [STRAY_MASK; 2]);
     }
+    let moved = update(Some("https://other.example"), Some(shown.headers.clone()));
+    let by_routine = By::Application.change(&store, "acme", &id, &moved).await.unwrap_err();
+    let by_store = relay.0.change_endpoint(&id, &moved).await.unwrap_err().to_string();
+    assert_eq!([by_routine, by_store], [MOVES_HEADERS; 2]);
     for by in By::all(&store) {
         let url = NewEndpoint { url: shown.url.clone(), ..new_endpoint("acme") };
         let headers = NewEndpoint { headers: shown.headers.clone(), ..new_endpoint("acme") };
@@ -162,6 +167,11 @@ async fn an_endpoint_has_the_same_values_with_and_without_sealing(store: TestSto
             1 => update(None, Some(headers)),
             _ => rotate(&format!("canary secret {}", dice.u8(..3)), HOUR * dice.u32(..2)),
         };
+        // A routine can't tell that a sealed secret is the current one, and ends the older ones.
+        let current = model.endpoint_targets(&model_id).await.unwrap().remove(0).secrets.remove(0);
+        if change == rotate(&current, Duration::ZERO) {
+            continue;
+        }
         model.change_endpoint(&model_id[0], &change).await.unwrap();
         if dice.u8(..4) == 0 {
             relay.0.change_endpoint(&id, &change).await.unwrap();
@@ -190,15 +200,17 @@ async fn sealing_during_rotations_loses_no_secret(store: TestStore) {
         }
     };
     let rotations = async {
-        let mut previous = with_credentials().secret;
-        for _ in 0..40 {
+        let mut signing = vec![with_credentials().secret];
+        for round in 1..=40 {
             let secret = new_endpoint_secret();
-            by_routine(&store, &id, &rotate(&secret, HOUR)).await;
-            assert_eq!(relays[0].open(&id).await.secrets, [secret.clone(), previous]);
-            previous = secret;
+            let grace = if round % 8 == 0 { Duration::ZERO } else { HOUR };
+            by_routine(&store, &id, &rotate(&secret, grace)).await;
+            signing.retain(|_| !grace.is_zero());
+            signing.insert(0, secret);
+            assert_eq!(relays[0].open(&id).await.secrets, signing);
         }
         is_done.store(true, Relaxed);
-        previous
+        signing.remove(0)
     };
 
     // Unsealing keeps the other relay writing all the time.
@@ -253,4 +265,27 @@ async fn a_key_is_changed_by_resealing_and_removed_by_unsealing(store: TestStore
     let after = target(&store, &id).await;
     assert_eq!(after.endpoint, before.endpoint);
     assert_eq!(values(after), values(before));
+}
+
+async fn an_endpoint_whose_key_is_lost_is_repaired_by_replacing_every_value(store: TestStore) {
+    for by in By::all(&store) {
+        let id = Keyed::new(&store).await.0.add_endpoint(&with_credentials()).await.unwrap();
+        let relay = Keyed::new(&store).await;
+        let change = async |change| match by {
+            By::Operator => drop(relay.0.change_endpoint(&id, &change).await.unwrap()),
+            By::Application => by_routine(&store, &id, &change).await,
+        };
+        let too_early = relay.0.change_endpoint(&id, &rotate("new canary", Duration::ZERO)).await;
+        assert!(too_early.unwrap_err().to_string().contains("enter the URL and the headers again"));
+
+        change(update(Some(URL), Some(BTreeMap::new()))).await;
+        assert!(relay.open(&id).await.open_error.is_some());
+        change(rotate("new canary", Duration::ZERO)).await;
+
+        let expected = (URL.to_owned(), BTreeMap::new(), vec!["new canary".to_owned()]);
+        assert_eq!(values(relay.open(&id).await), expected);
+        relay.rewrite(Sealing::Plain).await;
+        assert!(!has_plain_value(&store, &id).await);
+        assert_eq!(values(relay.open(&id).await), expected);
+    }
 }

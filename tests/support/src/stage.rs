@@ -12,7 +12,7 @@ use crate::process::{SIGTERM, Starter, send_signal, user_id};
 use crate::sql::Session;
 use crate::template::Template;
 use crate::{guests, wait_for};
-use outboxd_client::{NewMessage, standalone};
+use outboxd_client::NewMessage;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -107,7 +107,7 @@ impl Stage {
     pub fn configure(&self, more: &str) {
         let pooler = self.pooled_database.as_ref().map_or("", |_| "pooler = \"transaction\"\n");
         let text = format!(
-            "database = {:?}\n{pooler}plugins = {:?}\nadmin = \"off\"\n\
+            "database = {:?}\n{pooler}plugins = {:?}\nadmin = \"off\"\nendpoint_keys = []\n\
              [relay]\nconcurrency = \"auto\"\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
              [retry]\nmax_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n{more}\n",
@@ -137,10 +137,10 @@ impl Stage {
             }
             format!("{{ file = {file:?} }}")
         });
-        let setting = format!("endpoint_keys = [{}]\n", Vec::from_iter(files).join(", "));
+        let setting = format!("endpoint_keys = [{}]", Vec::from_iter(files).join(", "));
         let text = std::fs::read_to_string(self.config()).expect("the configuration is read");
-        let rest = &text[text.find("database = ").expect("the first of the other settings")..];
-        std::fs::write(self.config(), setting + rest).expect("the configuration is written");
+        let old = text.lines().find(|line| line.starts_with("endpoint_keys"));
+        self.replace_setting(old.expect("the setting"), &setting);
     }
 
     pub fn replace_setting(&self, old: &str, new: &str) {
@@ -249,7 +249,7 @@ impl Stage {
     fn insert(&self, messages: impl IntoIterator<Item = NewMessage>) -> Option<Vec<String>> {
         let url = self.own_database.as_ref().filter(|own| **own == self.database)?;
         let messages = Vec::from_iter(messages);
-        let published = block_on_with(|| standalone::publish(url, "outbox", u64::MAX, messages));
+        let published = block_on_with(|| crate::sql::publish(url, "outbox", u64::MAX, messages));
         Some(
             published
                 .expect("the messages are published")

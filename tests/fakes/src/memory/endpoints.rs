@@ -25,22 +25,26 @@ use outboxd_store::{
 pub(super) struct StoredEndpoint {
     endpoint: Endpoint,
     headers: BTreeMap<String, String>,
-    /// The current secret, followed by the previous one.
-    secrets: Vec<String>,
+    secret: String,
+    /// Newest first, each with the end of its grace period.
+    old_secrets: Vec<(String, i64)>,
     /// Whether its current outage has had a notice.
     has_failure_notice: bool,
 }
 
 impl StoredEndpoint {
-    /// Returns the endpoint with its headers and secrets, as of `now_ms`. After a rotation, the
-    /// previous secret is included until its grace period ends.
+    /// Returns the endpoint with its headers and secrets, as of `now_ms`. An old secret is
+    /// included until its grace period ends.
     fn target_at(&self, now_ms: i64) -> EndpointTarget {
         let mut endpoint = self.endpoint.clone();
         endpoint.header_names = self.headers.keys().cloned().collect();
         endpoint.previous_secret_expires_at_ms.take_if(|at_ms| *at_ms <= now_ms);
-        let is_in_grace_period = endpoint.previous_secret_expires_at_ms.is_some();
-        let secret_count = if is_in_grace_period { 2 } else { 1 };
-        let secrets = self.secrets.iter().take(secret_count).cloned().collect();
+        let mut secrets = vec![self.secret.clone()];
+        for (secret, expires_at_ms) in &self.old_secrets {
+            if *expires_at_ms > now_ms && !secrets.contains(secret) {
+                secrets.push(secret.clone());
+            }
+        }
         let has_failure_notice = self.has_failure_notice && endpoint.failing_since_ms.is_some();
         EndpointTarget {
             endpoint,
@@ -52,12 +56,19 @@ impl StoredEndpoint {
         }
     }
 
-    fn apply(&mut self, change: EndpointChange, now_ms: i64) {
+    fn apply(&mut self, change: EndpointChange, now_ms: i64) -> Result<(), OutboxError> {
         let endpoint = &mut self.endpoint;
         let is_enabled = endpoint.state == EndpointState::Enabled;
         match change {
             EndpointChange::Update { url, topics, headers, config } => {
                 let old = endpoint.clone();
+                let moves = url.as_ref().is_some_and(|url| rules::has_other_origin(&old.url, url));
+                if moves && headers.is_none() && !self.headers.is_empty() {
+                    return Err(OutboxError::refused(rules::MOVES_HEADERS));
+                }
+                let masks = headers.clone().unwrap_or_default();
+                rules::check_unmasked(url.as_deref().unwrap_or_default(), &masks)
+                    .map_err(OutboxError::refused)?;
                 endpoint.url = url.unwrap_or_else(|| old.url.clone());
                 endpoint.topics = topics.unwrap_or_else(|| old.topics.clone());
                 endpoint.config = config.unwrap_or_else(|| old.config.clone());
@@ -72,10 +83,15 @@ impl StoredEndpoint {
                     self.headers = headers;
                 }
             }
-            EndpointChange::Rotate { secret, grace } if secret != self.secrets[0] => {
-                self.secrets.truncate(1);
-                self.secrets.insert(0, secret);
-                endpoint.previous_secret_expires_at_ms = Some(now_ms + milliseconds(grace));
+            EndpointChange::Rotate { secret, grace, force } if secret != self.secret => {
+                self.old_secrets.retain(|(_, at_ms)| *at_ms > now_ms && !force && !grace.is_zero());
+                if self.old_secrets.len() >= rules::OLD_SECRETS_MAX {
+                    return Err(OutboxError::refused(rules::TOO_MANY_SECRETS));
+                }
+                let expires_at_ms = now_ms + milliseconds(grace);
+                let previous = std::mem::replace(&mut self.secret, secret);
+                self.old_secrets.insert(0, (previous, expires_at_ms));
+                endpoint.previous_secret_expires_at_ms = Some(expires_at_ms);
             }
             EndpointChange::Disable { reason } if is_enabled => {
                 endpoint.state = EndpointState::Disabled;
@@ -92,9 +108,10 @@ impl StoredEndpoint {
                 endpoint.revision += 1;
             }
             // The change is already in effect, or it is a deletion, which the caller does.
-            _ => return,
+            _ => return Ok(()),
         }
         endpoint.updated_at_ms = now_ms;
+        Ok(())
     }
 }
 
@@ -128,7 +145,13 @@ impl Table {
         };
         self.endpoints.insert(
             id.into(),
-            StoredEndpoint { endpoint, headers, secrets: vec![secret], has_failure_notice: false },
+            StoredEndpoint {
+                endpoint,
+                headers,
+                secret,
+                old_secrets: vec![],
+                has_failure_notice: false,
+            },
         );
         Ok(())
     }
@@ -146,7 +169,7 @@ impl Table {
         if updated_at_ms.is_some_and(|at_ms| at_ms != stored.endpoint.updated_at_ms) {
             return Ok(false);
         }
-        stored.apply(change.clone(), now_ms);
+        stored.apply(change.clone(), now_ms)?;
         if *change == EndpointChange::Delete {
             self.endpoints.remove(id);
         }
@@ -224,7 +247,7 @@ impl OutboxEndpoints for MemoryStore {
         let mut table = self.table();
         let now_ms = table.now();
         let Some(stored) = table.unchanged_endpoint(id, revision) else { return Ok(false) };
-        stored.apply(EndpointChange::Disable { reason: reason.into() }, now_ms);
+        stored.apply(EndpointChange::Disable { reason: reason.into() }, now_ms)?;
         table.insert(message(notification.clone()));
         // Wake the relay, to deliver the notification.
         self.signal.raise();

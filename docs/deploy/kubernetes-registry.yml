@@ -9,7 +9,7 @@ spec:
     spec:
       initContainers:
         - name: pull-plugins
-          image: ghcr.io/oras-project/oras:v1.3.3
+          image: ghcr.io/oras-project/oras:v1.3.6
           # This makes it a sidecar, which keeps running.
           restartPolicy: Always
           command: [sh, /script/pull-plugins.sh, registry.example.com/shop/plugins:production, /plugins]

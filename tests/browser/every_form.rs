@@ -270,6 +270,7 @@ const FORMS: &[Form] = &[
         says: "whsec_",
         audit: &["rotate-endpoint"],
         is_done: |world, id| world.endpoint_has(id, "previous_secret = 'first-secret'"),
+        is_offered_again: true,
         ..PLAIN
     },
     Form {

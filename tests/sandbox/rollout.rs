@@ -114,7 +114,7 @@ async fn a_canary_that_fails_is_rolled_back_and_no_message_is_blamed() {
 #[tokio::test]
 async fn without_a_canary_a_new_version_takes_over_at_once() {
     let (dir, _state_dir, host) = with_old_version().await;
-    std::fs::write(dir.path().join("orders.toml"), "").unwrap();
+    std::fs::write(dir.path().join("orders.toml"), "topics = ['orders']").unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(NEW)).unwrap();
 
     host.scan_once().await;
